@@ -11,6 +11,7 @@ use serde::Deserialize;
 use super::api::ApiFlags;
 use super::help::CONNECTION;
 use super::ignored::{self, Rule};
+use super::kv::slashes;
 use super::omissions::Omissions;
 use super::status::Format;
 use super::{CommandResult, Failure, Io, Line, escape, flags};
@@ -46,6 +47,8 @@ pub(crate) struct Target {
     table: &'static str,
     name: String,
     is_prefix: bool,
+    /// Whether the name is taken with its leading slash, also if no such key exists any more.
+    is_exact: bool,
 }
 
 pub(crate) trait Selection: Args {
@@ -60,16 +63,6 @@ pub(crate) trait Selection: Args {
 
     /// Refuses a selection that covers everything because a value is missing or empty.
     fn check_explicit(&self, line: &Line<'_>, io: &mut Io<'_>) -> Result<(), Failure>;
-
-    fn target(&self) -> Result<Target, Failure> {
-        let (name, is_prefix) = self.name()?;
-        let table = Self::TABLE;
-        Ok(Target {
-            table,
-            name,
-            is_prefix,
-        })
-    }
 }
 
 impl Selection for Keys {
@@ -77,14 +70,8 @@ impl Selection for Keys {
     const REMEDY: &'static str = "To restore keys that are not in the history, use a snapshot: agent snapshot restore -prefix=PREFIX FILE";
 
     fn name(&self) -> Result<(String, bool), Failure> {
-        // The agent decides whether a leading slash belongs to the name. `/` means all keys, and `//a` the stored `/a`.
-        let typed = super::kv::one_argument(&self.key)?;
-        let name = match typed.strip_prefix('/') {
-            Some(rest) if rest.is_empty() || rest.starts_with('/') => rest,
-            _ => typed,
-        };
-        match (name, flags::on(self.recurse)) {
-            ("", false) => Err(Failure::Usage("Error! Missing KEY argument".into())),
+        match (super::kv::one_argument(&self.key)?, flags::on(self.recurse)) {
+            ("" | "/", false) => Err(Failure::Usage("Error! Missing KEY argument".into())),
             (key, is_prefix) => Ok((key.to_owned(), is_prefix)),
         }
     }
@@ -116,6 +103,25 @@ impl Selection for Entries {
 }
 
 impl Target {
+    /// Resolves a selection. A key's leading slash means the same as in the other commands, and `//a` means the stored `/a`.
+    async fn of<S: Selection>(selection: &S, client: &Client) -> Result<Self, Failure> {
+        let (typed, is_prefix) = selection.name()?;
+        let is_exact = typed.starts_with("//");
+        let name = if is_exact {
+            &typed[1..]
+        } else if is_prefix {
+            slashes::prefix(client, &typed, &[]).await?
+        } else {
+            slashes::key(client, &typed, &[]).await
+        };
+        Ok(Self {
+            table: S::TABLE,
+            name: name.to_owned(),
+            is_prefix,
+            is_exact,
+        })
+    }
+
     /// A hint to print if the target has no history.
     fn recurse_hint(&self) -> &'static str {
         if self.is_prefix || self.table != Keys::TABLE {
@@ -127,12 +133,14 @@ impl Target {
 
     /// The request for the changes of the target, each parsed as `T`.
     fn changes<T>(&self) -> Request<Vec<T>> {
-        self.with_recurse(api::history::changes(self.table, &self.name))
+        self.with_scope(api::history::changes(self.table, &self.name))
     }
 
-    /// Adds the `recurse` parameter if the target is a prefix.
-    fn with_recurse<T>(&self, request: Request<T>) -> Request<T> {
-        request.params(self.is_prefix.then_some(("recurse", None)))
+    /// Adds the parameters that say how the name is meant.
+    fn with_scope<T>(&self, request: Request<T>) -> Request<T> {
+        request
+            .params(self.is_prefix.then_some(("recurse", None)))
+            .params(self.is_exact.then_some(("exact", None)))
     }
 }
 
@@ -182,11 +190,11 @@ pub(super) async fn run<S: Selection>(
     ];
     ignored::check(line, &rules, io)?;
 
-    let target = flags.selection.target()?;
     let client: Client = flags
         .api
         .client(io)?
         .in_datacenter(flags.datacenter.as_deref());
+    let target = Target::of(&flags.selection, &client).await?;
     if flags::on(flags.purge) {
         flags.selection.check_explicit(line, io)?;
         return purge::run(&client, &target, io).await;

@@ -14,9 +14,8 @@ mod export;
 mod get;
 mod import;
 mod put;
-mod slashes;
+pub(crate) mod slashes;
 
-pub(crate) use slashes::exact;
 use slashes::strip_slash;
 
 /// Maximum input size for one value, in bytes. This is enough for the largest value that an agent can accept, even in base64.

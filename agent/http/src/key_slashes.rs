@@ -141,8 +141,10 @@ impl<A: Api> StoredKeys<'_, A> {
         if self.has(name, extent).await? {
             return Ok(true);
         }
-        Ok(extent == Extent::Key
-            && self.has(top_folder(name), Extent::Prefix).await?
+        let (Extent::Key, Some(folder)) = (extent, top_folder(name)) else {
+            return Ok(false);
+        };
+        Ok(self.has(folder, Extent::Prefix).await?
             && !self.has(&without_extra_slashes(name), extent).await?)
     }
 

@@ -18,11 +18,11 @@ pub fn without_extra_slashes(key: &str) -> Cow<'_, str> {
     Cow::Owned(parts.filter(|part| *part != "/").collect())
 }
 
-/// The leading slashes of a key with its first folder, if it has one: `/app/` for `/app/db/port`, and `/` for `/port`.
-pub fn top_folder(key: &str) -> &str {
+/// The leading slashes of a key with its first folder, such as `/app/` for `/app/db/port`. `None` for a key without a folder.
+pub fn top_folder(key: &str) -> Option<&str> {
     let slashes = key.len() - key.trim_start_matches('/').len();
-    let folder = key[slashes..].find('/').map_or(0, |at| at + 1);
-    &key[..slashes + folder]
+    let end = slashes + key[slashes..].find('/')?;
+    Some(&key[..=end])
 }
 
 #[cfg(test)]

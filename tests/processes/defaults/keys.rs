@@ -37,7 +37,7 @@ fn command_line_and_api_agree_on_names_with_a_leading_slash() {
     kv(&["delete", "-recurse", "//app/"]).success();
     assert_keys(agent, &["app/db"]);
 
-    let history = kv(&["history", "/app/db"]).success();
+    let history = kv(&["history", "//app/db"]).success();
     assert!(
         history.contains("stored") && !history.contains("second"),
         "{history}"

@@ -11,7 +11,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use similar::{ChangeTag, TextDiff};
 
-use crate::kv::exact;
+use crate::kv::slashes::exact;
 use crate::{Failure, Io, escape};
 use agent_client::{Client, Error, api};
 use agent_state::KvEntry;

@@ -13,7 +13,7 @@ pub(super) async fn run(client: &Client, target: &Target, io: &mut Io<'_>) -> Co
     let failed = "Error purging the history";
     let name = &target.name;
     let was_there = may_have_history(client, target).await;
-    let request = target.with_recurse(api::history::purge(target.table, name));
+    let request = target.with_scope(api::history::purge(target.table, name));
     let purged = client.send(&request).await;
     purged.map_err(Failure::because(failed))?;
 

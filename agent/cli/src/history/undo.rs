@@ -59,7 +59,6 @@ struct Plan {
 
 /// Runs the command.
 pub(crate) async fn run<S: Selection>(flags: Flags<S>, io: &mut Io<'_>) -> CommandResult {
-    let target = flags.selection.target()?;
     let to = match (flags.index, &flags.time) {
         (Some(_), Some(_)) => return Err(Failure::Usage("Give -index or -time, not both".into())),
         (Some(index), None) => Some(("to", index.to_string())),
@@ -69,6 +68,7 @@ pub(crate) async fn run<S: Selection>(flags: Flags<S>, io: &mut Io<'_>) -> Comma
 
     let client = flags.api.client(io)?.with_timeout(TIME_MAX);
     let client = client.in_datacenter(flags.datacenter.as_deref());
+    let target = Target::of(&flags.selection, &client).await?;
     let plan = read_plan(&client, &target, to.as_ref()).await?;
     let hint = target.recurse_hint();
     if to.is_none() && plan.index == plan.read_at {
@@ -130,7 +130,7 @@ pub(crate) async fn run<S: Selection>(flags: Flags<S>, io: &mut Io<'_>) -> Comma
             .param("to", &plan.index.to_string())
             .param("read-at", &read_at.to_string())
             .param("count", &plan.count.to_string());
-        let done = client.send(&target.with_recurse(request)).await;
+        let done = client.send(&target.with_scope(request)).await;
         if !done.map_err(Failure::because("Error undoing"))? {
             return Err(difference::written_meanwhile());
         }
@@ -163,7 +163,7 @@ async fn read_plan(
 ) -> Result<Plan, Failure> {
     let to = to.map(|(name, value)| (*name, Some(value.as_str())));
     let request = api::history::undo_plan(target.table, &target.name).params(to);
-    let plan = client.send(&target.with_recurse(request)).await;
+    let plan = client.send(&target.with_scope(request)).await;
     plan.map_err(Failure::because("Error reading the history"))
 }
 

@@ -53,9 +53,9 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
 
     let client = flags.api.client(io)?;
     let key = if recurse {
-        slashes::prefix(&client, typed, &flags.server).await?
+        slashes::prefix(&client, typed, &flags.server.params()).await?
     } else {
-        slashes::key(&client, typed, &flags.server).await
+        slashes::key(&client, typed, &flags.server.params()).await
     };
     let mut request = api::kv::delete(key).params(flags.server.params());
     if cas {

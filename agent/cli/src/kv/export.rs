@@ -36,7 +36,7 @@ struct Entry {
 pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     let typed = one_argument(&flags.prefix)?;
     let client = flags.api.client(io)?;
-    let prefix = slashes::prefix(&client, typed, &flags.server).await?;
+    let prefix = slashes::prefix(&client, typed, &flags.server.params()).await?;
     let request = api::kv::list(prefix).params(flags.server.params());
     let mut omissions = Omissions::default();
     let pairs = omissions.read_list(&client, &request).await;

@@ -100,21 +100,29 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
 
     let client = flags.api.client(io)?;
     let names: HashSet<String> = pairs.iter().map(|(key, ..)| key.clone()).collect();
-    for (name, number, value) in pairs {
-        // An export lists keys as they are stored. Only a leading slash is dropped, unless two keys would then become one.
-        let is_exact = names.contains(name.trim_start_matches('/'));
-        let key = if is_exact {
-            &name
+    let params = flags.server.params();
+    let mut writes = Vec::with_capacity(pairs.len());
+    // Decide on all names before the first write, because a stored name changes what a leading slash means.
+    for (name, number, value) in &mut pairs {
+        let has_twin = name.starts_with('/') && names.contains(name.trim_start_matches('/'));
+        let key = if has_twin {
+            name.as_str()
         } else {
-            slashes::key(&client, &name, &flags.server).await
+            slashes::key(&client, name, &params).await
         };
-        let mut request = api::kv::set(key, value).param("flags", &number.to_string());
+        let mut request =
+            api::kv::set(key, std::mem::take(value)).param("flags", &number.to_string());
         if let Some(datacenter) = flags.server.datacenter() {
             request = request.datacenter(datacenter);
         }
-        if is_exact {
+        // An export lists keys as they are stored, so the agent decides only about a leading slash that tells no keys apart.
+        if has_twin || !key.starts_with('/') {
             request = slashes::exact(request, key);
         }
+        writes.push((key, request));
+    }
+
+    for (key, request) in writes {
         let failed = format!("Error! Failed writing data for key {key}");
         let written = client.send(&request).await;
         written.map_err(Failure::because(&failed))?;

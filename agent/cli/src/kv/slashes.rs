@@ -1,9 +1,8 @@
 //! Names of keys with a leading or a double slash.
 
 use crate::Failure;
-use crate::api::ServerFlags;
 use agent_client::Client;
-use agent_client::api::Request;
+use agent_client::api::{Param, Request};
 use agent_types::key::{has_extra_slashes, top_folder};
 
 /// Removes a leading slash.
@@ -22,8 +21,9 @@ pub(crate) fn exact<T>(request: Request<T>, key: &str) -> Request<T> {
 
 /// The name to send for an argument. A leading slash is dropped, unless keys of that folder are stored with one: the agent then
 /// decides which key is meant.
-pub(super) async fn key<'a>(client: &Client, typed: &'a str, server: &ServerFlags) -> &'a str {
-    if typed.starts_with('/') && has_keys(client, top_folder(typed), server).await {
+pub(crate) async fn key<'a>(client: &Client, typed: &'a str, params: &[Param<'_>]) -> &'a str {
+    if typed.starts_with('/') && has_keys(client, top_folder(typed).unwrap_or(typed), params).await
+    {
         typed
     } else {
         strip_slash(typed)
@@ -34,17 +34,17 @@ pub(super) async fn key<'a>(client: &Client, typed: &'a str, server: &ServerFlag
 ///
 /// # Errors
 /// If keys are stored below the prefix with its leading slash. An export or a delete would cover only one of the two spellings.
-pub(super) async fn prefix<'a>(
+pub(crate) async fn prefix<'a>(
     client: &Client,
     typed: &'a str,
-    server: &ServerFlags,
+    params: &[Param<'_>],
 ) -> Result<&'a str, Failure> {
     let prefix = strip_slash(typed);
     if prefix == typed || prefix.is_empty() || prefix.starts_with('/') {
         return Ok(prefix);
     }
 
-    if has_keys(client, typed, server).await {
+    if has_keys(client, typed, params).await {
         return Err(Failure::Message(format!(
             "Some keys are stored with the leading slash of {typed:?}: write {prefix:?} for the others, or \"/{typed}\" for those keys"
         )));
@@ -53,8 +53,8 @@ pub(super) async fn prefix<'a>(
 }
 
 /// Whether a stored key starts with exactly this prefix. If the read fails, the command's own request reports the cause.
-async fn has_keys(client: &Client, prefix: &str, server: &ServerFlags) -> bool {
-    let mut params = server.params();
+async fn has_keys(client: &Client, prefix: &str, params: &[Param<'_>]) -> bool {
+    let mut params = params.to_vec();
     params.push(("exact", None));
     let listed = client.kv_keys(prefix, "/", &params).await;
     listed.is_ok_and(|keys| keys.iter().any(|key| key.starts_with(prefix)))

@@ -82,7 +82,7 @@ async fn compare(
     prefix: &str,
 ) -> Result<(Vec<Difference>, Omissions), Failure> {
     let failed = "Error reading the current keys";
-    let request = crate::kv::exact(api::kv::list(prefix), prefix)
+    let request = crate::kv::slashes::exact(api::kv::list(prefix), prefix)
         .consistent()
         .returning::<Vec<KvEntry>>();
     let mut omissions = Omissions::default();

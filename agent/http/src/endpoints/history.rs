@@ -1,11 +1,10 @@
 //! `/v1/history/` and `/v1/undo/`: earlier versions of keys and config entries.
 
-use hyper::StatusCode;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::catalog::unexpected;
-use crate::blocking::{check_scope, read, read_now};
+use crate::blocking::{check_scope, read};
 use crate::error::Error;
 use crate::key_slashes::{self, Action, Extent};
 use crate::request::{Params, Request};
@@ -88,7 +87,12 @@ async fn scope<A: Api>(
     let is_prefix = params.is_set("recurse") || params.is_set("deleted");
     let (path, name) = match table {
         RevisedTable::Keys => {
-            let key = key(server, request, name, is_prefix).await?;
+            let extent = Extent::prefix_if(is_prefix);
+            let action = match request.method.as_str() {
+                "GET" => Action::Read(extent),
+                _ => Action::Delete(extent),
+            };
+            let key = key_slashes::resolve(server, params, name, action).await?;
             (format!("/v1/kv/{key}"), key)
         }
         RevisedTable::Entries => (format!("/v1/config/{name}"), name.to_lowercase()),
@@ -102,40 +106,6 @@ async fn scope<A: Api>(
         name,
         is_prefix,
     })
-}
-
-/// The key or prefix that a name means. A name that has a history of its own is taken as it is, also if its keys are deleted.
-async fn key<A: Api>(
-    server: &Server<A>,
-    request: &Request,
-    name: String,
-    is_prefix: bool,
-) -> Result<String, Error> {
-    let params = &request.params;
-    if !key_slashes::needs_lookup(&name, params) {
-        return Ok(name);
-    }
-
-    let edits = RevisionQuery::Edits(Scope {
-        table: RevisedTable::Keys,
-        name: name.clone(),
-        is_prefix,
-    });
-    match read_now(server, params, Query::Revisions(Box::new(edits))).await {
-        Ok(Answer::Revisions(answer)) if matches!(&*answer, RevisionAnswer::Edits(edits) if !edits.is_empty()) =>
-        {
-            return Ok(name);
-        }
-        Err(error) if error.status != StatusCode::FORBIDDEN => return Err(error),
-        _ => {}
-    }
-
-    let extent = Extent::prefix_if(is_prefix);
-    let action = match request.method.as_str() {
-        "GET" => Action::Read(extent),
-        _ => Action::Delete(extent),
-    };
-    key_slashes::resolve(server, params, name, action).await
 }
 
 fn unix_ms(text: &str) -> Result<u64, Error> {
