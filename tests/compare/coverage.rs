@@ -71,6 +71,7 @@ fn every_effective_config_key_appears_in_a_validate_comparison() {
         matches!(
             key,
             "acl.enable_insecure_jwks"
+                | "http_config.allowed_hosts"
                 | "join_before_bootstrap"
                 | "limits.state_quota"
                 | "raft_self_heal"

@@ -90,7 +90,11 @@ const ROWS: &[(&str, Status, &str)] = &[
     ),
     ("reload", Same, "also names the changes that need a restart"),
     ("rtt", Same, ""),
-    ("services", Differs, "`register` refuses checks outside a service block, and service flags together with files"),
+    (
+        "services",
+        Differs,
+        "`register` refuses checks outside a service block, and service flags together with files",
+    ),
     (
         "snapshot",
         Differs,
@@ -172,7 +176,7 @@ pub(super) fn missing() -> impl Iterator<Item = &'static str> {
 }
 
 pub(super) fn table(page: &mut String) {
-    page.push_str("\n## Command line\nOutput and exit codes are Consul's, but errors and usage texts are worded differently. A flag after the arguments is refused, and so is an empty value for a flag that limits a write. A harmless flag without an effect gets a warning. `-h` prints the help, except where it is the value of a flag or of `kv put`, or an argument of a child command. A command finishes its work even if its standard output is closed. Child commands run in `/bin/sh`, whatever `SHELL` is. `kv get -keys -recurse` obeys `-separator`, and `kv import` keeps a `//` in a key. `consul` may be a symbolic link to `agent`. `HTTP_PROXY` and `HTTPS_PROXY` must be `http://` URLs.\n\n");
+    page.push_str("\n## Command line\nOutput and exit codes are Consul's, but errors and usage texts are worded differently. A flag after the arguments is refused, and so is an empty value for a flag that limits a write. A harmless flag without an effect gets a warning. `-h` prints the help, except where it is the value of a flag, follows `--`, or is an argument of a child command. A command finishes its work even if its standard output is closed. Child commands run in `/bin/sh`, whatever `SHELL` is. `kv get -keys -recurse` obeys `-separator`, and `kv import` keeps a `//` in a key. `consul` may be a symbolic link to `agent`. `HTTP_PROXY` and `HTTPS_PROXY` must be `http://` URLs.\n\n");
     page.push_str("| verb | status | note |\n| --- | --- | --- |\n");
     for (verb, status, note) in ROWS {
         let _ = writeln!(page, "| `{verb}` | {} | {note} |", label(*status));
