@@ -77,13 +77,11 @@ fn without_credentials(output: String, kind: &Kind) -> String {
     };
     // Hide the credentials first, because a password may contain `?`.
     let (credentials, rest) = address.split_at(address.rfind('@').map_or(0, |at| at + 1));
-    let query = rest.find(['?', '#']).map_or("", |at| &rest[at..]);
-    [(credentials, "<hidden>@"), (query, "?<hidden>")]
-        .into_iter()
-        .filter(|(secret, _)| !secret.is_empty())
-        .fold(output, |output, (secret, shown)| {
-            output.replace(secret, shown)
-        })
+    let output = match credentials {
+        "" => output,
+        credentials => output.replace(credentials, "<hidden>@"),
+    };
+    agent_types::hide_query(&output, rest)
 }
 
 /// Reads a response's body to its end, and keeps at most `max` bytes.

@@ -37,4 +37,4 @@ pub mod version;
 
 pub use gossip_key::{GossipKey, KeyError};
 pub use reported_errors::ReportedErrors;
-pub use secret::{Secret, program_name};
+pub use secret::{Secret, hide_query, program_name};

@@ -13,7 +13,16 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// The program of a command, for messages. Arguments may be secrets, also if they were written into one string with the program, or before it as `NAME=VALUE`.
+/// Hides the query and the fragment of `url` wherever `text` quotes them, because they may hold an API key.
+pub fn hide_query(text: &str, url: &str) -> String {
+    match url.find(['?', '#']) {
+        Some(at) => text.replace(&url[at..], &format!("{}<hidden>", &url[at..=at])),
+        None => text.to_owned(),
+    }
+}
+
+/// The program of a command, for messages. Arguments may be secrets, also if they were written into one string with the program,
+/// or before it as `NAME=VALUE`.
 pub fn program_name(args: &[String]) -> String {
     let program = args.first().map_or("", String::as_str);
     match program.split_once(|c: char| c.is_whitespace() || c == '=') {

@@ -186,6 +186,22 @@ fn send_secrets(agent: &Agent, certificate: &str, key: &str) {
     }
     send(false, &format!("GET /v1/kv/a?token={UNKNOWN_TOKEN}"), "");
     send(false, &format!("GET /v1/acl/token/{READER}"), "");
+
+    // Anybody may try to log in, so this error is not only for the method's author.
+    let keyed = method(
+        "jwt",
+        json!({"JWKSURL": format!("{host}/keys?key=zq7SECRETquery")}),
+    );
+    send(true, "PUT /v1/acl/auth-method", &keyed.to_string());
+    let login =
+        json!({"AuthMethod": "jwt", "BearerToken": "eyJhbGciOiJSUzI1NiJ9.e30.c2ln"}).to_string();
+    let refusal = agent
+        .http()
+        .request("POST", "/v1/acl/login", login.as_bytes());
+    let refusal = refusal.expect("a response").text();
+    assert!(refusal.contains("/keys?<hidden>"), "{refusal}");
+    send(true, "DELETE /v1/acl/auth-method/jwt", "");
+
     agent.cli(&["exec", "echo zq7SECRETexec"]).success();
 }
 

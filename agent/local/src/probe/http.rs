@@ -14,6 +14,7 @@ use agent_client::fetch::{Fetch, parse_url, userinfo};
 use agent_config::service_definition::Http;
 use agent_env::Env;
 use agent_state::CheckStatus;
+use agent_types::hide_query;
 
 /// Reading a response body stops after this many bytes, unless the output limit is higher. The body may be endless, and only the
 /// status code decides the result.
@@ -36,7 +37,7 @@ pub(super) async fn run(
             ));
         }
         Err(error) => {
-            let url = without_query(&check.url);
+            let url = hide_query(&check.url, &check.url);
             return critical(format!("{} {url:?}: {error}", check.method));
         }
     };
@@ -45,7 +46,7 @@ pub(super) async fn run(
         Some(secret) => check.url.replacen(&format!("{secret}@"), "", 1),
         None => check.url.clone(),
     };
-    let url = truncate(&without_query(&url), output_max);
+    let url = truncate(&hide_query(&url, &url), output_max);
 
     let attempt = |tls| get(env, check, tls, uri.clone(), output_max);
     let (status, body) = match with_either_trust(tls, attempt).await {
@@ -66,14 +67,6 @@ pub(super) async fn run(
         _ => CheckStatus::Critical,
     };
     (result, output)
-}
-
-/// Hides the query and the fragment of a URL. They may hold an API key, and everybody who can read the check sees its output.
-fn without_query(url: &str) -> String {
-    match url.find(['?', '#']) {
-        Some(at) => format!("{}<hidden>", &url[..=at]),
-        None => url.to_owned(),
-    }
 }
 
 /// Sends the request and follows redirects. Returns the last response.

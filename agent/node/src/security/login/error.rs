@@ -49,7 +49,7 @@ pub(super) enum KeySetError {
     #[error("the issuer's jwks_uri: {0}")]
     KeysUrl(EndpointError),
     #[error("the auth method's keys cannot be fetched: {0}")]
-    FetchKeys(FetchError),
+    FetchKeys(String),
     #[error("{url}: {error}")]
     ParseKeys { url: String, error: login::Error },
     #[error("the auth method's issuer does not respond")]

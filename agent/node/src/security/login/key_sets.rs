@@ -199,11 +199,7 @@ mod tests {
                         provider: None,
                     })
                 } else {
-                    let unavailable = agent_client::Error::Status {
-                        status: hyper::StatusCode::SERVICE_UNAVAILABLE,
-                        body: "unreachable".to_owned(),
-                    };
-                    Err(KeySetError::FetchKeys(unavailable.into()))
+                    Err(KeySetError::FetchKeys("503 (unreachable)".to_owned()))
                 }
             };
             self.sets.find(&at("x"), wanted, fetch).await

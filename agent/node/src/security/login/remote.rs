@@ -17,7 +17,7 @@ use agent_acl::login::{
 };
 use agent_client::{Client, Response};
 use agent_env::Net;
-use agent_types::Secret;
+use agent_types::{Secret, hide_query};
 
 /// Timeout of one request.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -81,9 +81,12 @@ impl HttpsClient {
                 (keys, Some(provider))
             }
         };
-        let body = self.get(&endpoint).await.map_err(KeySetError::FetchKeys)?;
+        // Whoever tries to log in gets these errors.
+        let hide = |text: &str| hide_query(text, &endpoint.url);
+        let body = self.get(&endpoint).await;
+        let body = body.map_err(|error| KeySetError::FetchKeys(hide(&error.to_string())))?;
         let keys = login::parse_jwks(&body).map_err(|error| KeySetError::ParseKeys {
-            url: endpoint.url.clone(),
+            url: hide(&endpoint.url),
             error,
         })?;
         Ok(KeySet { keys, provider })
