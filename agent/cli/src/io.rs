@@ -126,10 +126,7 @@ impl Io<'_> {
 
     /// Prints the warning headers of a response, which report what the agent ignored or left out.
     pub(crate) fn warn_of(&mut self, response: &agent_client::Response) {
-        for header in [
-            "X-Consul-Config-Warning",
-            "X-Consul-Usage-Warning",
-        ] {
+        for header in ["X-Consul-Config-Warning", "X-Consul-Usage-Warning"] {
             let values = response.headers.get_all(header).iter();
             let values = values.filter_map(|value| value.to_str().ok());
             for warning in values.flat_map(|value| value.split("; ")) {

@@ -141,7 +141,9 @@ impl Instances {
             shape.with_host_names.clone_from(&all);
         }
         if selection.is_behind_gateways {
-            let healthy = all.iter().filter(|instance| instance.is_healthy(CheckStatus::Warning));
+            let healthy = all
+                .iter()
+                .filter(|instance| instance.is_healthy(CheckStatus::Warning));
             shape.best_status = healthy.map(|instance| instance.status).min();
         }
         Self {

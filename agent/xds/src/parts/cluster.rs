@@ -192,7 +192,8 @@ impl Builder<'_> {
             if assignment.behind.as_deref() == Some(need) {
                 // As with EDS, a service whose instances are unknown counts as healthy.
                 let best = found.map(|found| found.shape.best_status);
-                is_service_up = best.is_none_or(|best| best.is_some_and(|best| best <= assignment.worst));
+                is_service_up =
+                    best.is_none_or(|best| best.is_some_and(|best| best <= assignment.worst));
             } else {
                 instances.extend(
                     found
