@@ -1,6 +1,7 @@
 //! Copies the key/value store in pieces, so that memory does not depend on the size of all values.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 
 use agent_client::Response;
 use futures::stream::LocalBoxStream;
@@ -132,8 +133,10 @@ impl Keys<'_> {
         let mut open = absent;
         let mut done = Tally::default();
         let mut marks = Vec::new();
+        let mut tallies = BTreeMap::new();
         while let Some((piece, visited)) = visits.next().await {
             let visited = visited?;
+            let position = piece.range.start;
             match visited.tally.writes() {
                 0 => {
                     done.append(visited.tally.clone());
@@ -141,9 +144,13 @@ impl Keys<'_> {
                 }
                 _ => open.push(piece),
             }
-            tally.append(visited.tally);
+            tallies.insert(position, visited.tally);
         }
         drop(visits);
+        // A tally names only its first keys, and those must not depend on which response arrives first.
+        for found in tallies.into_values() {
+            tally.append(found);
+        }
 
         self.count_surplus(&mut tally, &plan.new, &plan.old);
         plan.open = open;

@@ -55,7 +55,7 @@ fn fill(old: &Agent) {
     }
     old.put("/v1/kv/large", &"x".repeat(512 << 10));
     for key in ["a%2F%2Fb", "%2Flead", "d%2F..%2Fe", "empty"] {
-        old.put(&format!("/v1/kv/{key}"), "");
+        old.put(&format!("/v1/kv/{key}?exact"), "");
     }
     for entry in [
         json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}}),
