@@ -109,10 +109,8 @@ impl Target {
         let is_exact = typed.starts_with("//");
         let name = if is_exact {
             &typed[1..]
-        } else if is_prefix {
-            slashes::prefix(client, &typed, &[]).await?
         } else {
-            slashes::key(client, &typed, &[]).await
+            slashes::key_or_prefix(client, &typed, is_prefix, &[]).await?
         };
         Ok(Self {
             table: S::TABLE,

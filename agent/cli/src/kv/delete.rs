@@ -52,11 +52,7 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
     }
 
     let client = flags.api.client(io)?;
-    let key = if recurse {
-        slashes::prefix(&client, typed, &flags.server.params()).await?
-    } else {
-        slashes::key(&client, typed, &flags.server.params()).await
-    };
+    let key = slashes::key_or_prefix(&client, typed, recurse, &flags.server.params()).await?;
     let mut request = api::kv::delete(key).params(flags.server.params());
     if cas {
         request = request.cas(flags.modify_index);

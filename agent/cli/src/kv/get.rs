@@ -54,11 +54,7 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
     }
 
     let client = flags.api.client(io)?;
-    let key = if is_prefix {
-        slashes::prefix(&client, typed, &flags.server.params()).await?
-    } else {
-        slashes::key(&client, typed, &flags.server.params()).await
-    };
+    let key = slashes::key_or_prefix(&client, typed, is_prefix, &flags.server.params()).await?;
     let params = flags.server.params();
     let failed = "Error querying Consul agent";
     let mut omissions = Omissions::default();

@@ -101,6 +101,7 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
     let client = flags.api.client(io)?;
     let names: HashSet<String> = pairs.iter().map(|(key, ..)| key.clone()).collect();
     let params = flags.server.params();
+    let mut folders = slashes::Folders::default();
     let mut writes = Vec::with_capacity(pairs.len());
     // Decide on all names before the first write, because a stored name changes what a leading slash means.
     for (name, number, value) in &mut pairs {
@@ -108,7 +109,7 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
         let key = if has_twin {
             name.as_str()
         } else {
-            slashes::key(&client, name, &params).await
+            folders.key(&client, name, &params).await
         };
         let mut request =
             api::kv::set(key, std::mem::take(value)).param("flags", &number.to_string());

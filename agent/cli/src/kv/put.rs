@@ -60,7 +60,9 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
     let put = conditions(&flags)?;
 
     let client = flags.api.client(io)?;
-    let key = slashes::key(&client, key, &flags.server.params()).await;
+    let key = slashes::Folders::default()
+        .key(&client, key, &flags.server.params())
+        .await;
     let written = client.kv_put(key, value, &put).await;
     let acquire = put.acquire.is_some();
     let release = put.release.is_some();

@@ -1,5 +1,8 @@
 //! Names of keys with a leading or a double slash.
 
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+
 use crate::Failure;
 use agent_client::Client;
 use agent_client::api::{Param, Request};
@@ -19,14 +22,46 @@ pub(crate) fn exact<T>(request: Request<T>, key: &str) -> Request<T> {
     }
 }
 
-/// The name to send for an argument. A leading slash is dropped, unless keys of that folder are stored with one: the agent then
-/// decides which key is meant.
-pub(crate) async fn key<'a>(client: &Client, typed: &'a str, params: &[Param<'_>]) -> &'a str {
-    if typed.starts_with('/') && has_keys(client, top_folder(typed).unwrap_or(typed), params).await
-    {
-        typed
+/// The name to send for an argument that is a key, or with `is_prefix` a prefix.
+///
+/// # Errors
+/// See [`prefix`].
+pub(crate) async fn key_or_prefix<'a>(
+    client: &Client,
+    typed: &'a str,
+    is_prefix: bool,
+    params: &[Param<'_>],
+) -> Result<&'a str, Failure> {
+    if is_prefix {
+        prefix(client, typed, params).await
     } else {
-        strip_slash(typed)
+        Ok(Folders::default().key(client, typed, params).await)
+    }
+}
+
+/// Whether keys are stored in a folder with a leading slash, for the folders that have been listed.
+#[derive(Default)]
+pub(super) struct Folders<'a>(HashMap<&'a str, bool>);
+
+impl<'a> Folders<'a> {
+    /// The name to send for a key. A leading slash is dropped, unless keys of that folder are stored with one: the agent then
+    /// decides which key is meant.
+    pub(super) async fn key(
+        &mut self,
+        client: &Client,
+        typed: &'a str,
+        params: &[Param<'_>],
+    ) -> &'a str {
+        if !typed.starts_with('/') {
+            return typed;
+        }
+
+        let folder = top_folder(typed).unwrap_or(typed);
+        let is_stored = match self.0.entry(folder) {
+            Entry::Occupied(known) => *known.get(),
+            Entry::Vacant(slot) => *slot.insert(has_keys(client, folder, params).await),
+        };
+        if is_stored { typed } else { strip_slash(typed) }
     }
 }
 
@@ -34,7 +69,7 @@ pub(crate) async fn key<'a>(client: &Client, typed: &'a str, params: &[Param<'_>
 ///
 /// # Errors
 /// If keys are stored below the prefix with its leading slash. An export or a delete would cover only one of the two spellings.
-pub(crate) async fn prefix<'a>(
+pub(super) async fn prefix<'a>(
     client: &Client,
     typed: &'a str,
     params: &[Param<'_>],
