@@ -3,6 +3,8 @@
 //! Only `write` never restricts. `read` and `list` can, because the wider `write` may come from another policy of the token, or
 //! from the default policy.
 
+use std::collections::HashSet;
+
 use super::{Invalid, NAMES, Rule, Rules, read};
 use crate::{Access, Resource};
 use agent_types::document::{Entry, Node, Position, Value};
@@ -40,10 +42,9 @@ impl Rules {
     }
 
     fn denial_meant_as_prefix(&self) -> Option<Invalid> {
-        let has_prefix_rule = |rule: &Rule| {
-            let mut prefixes = self.rules.iter().filter(|own| own.is_prefix);
-            prefixes.any(|own| own.resource == rule.resource && own.name == rule.name)
-        };
+        let prefixes = self.rules.iter().filter(|own| own.is_prefix);
+        let prefixes: HashSet<_> = prefixes.map(|own| (own.resource, &*own.name)).collect();
+        let has_prefix_rule = |rule: &Rule| prefixes.contains(&(rule.resource, &*rule.name));
         let (at, rule) = self
             .prefix_like
             .iter()
