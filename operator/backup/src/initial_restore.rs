@@ -48,6 +48,21 @@ pub struct Decision {
     pub is_stalled: bool,
 }
 
+impl Decision {
+    /// The restore cannot start for this reason. The cluster waits for it, and does not become ready without its data.
+    pub fn pending(reason: String) -> Self {
+        Decision {
+            make: None,
+            restored: Restored {
+                phase: JobPhase::Pending,
+                by: None,
+                message: Some(reason),
+            },
+            is_stalled: false,
+        }
+    }
+}
+
 /// Decides the next action. `status` is the cluster status that is about to be written.
 pub fn decide(
     cluster: &ConsulCluster,

@@ -1,10 +1,43 @@
-//! The controller of `ConsulCluster`: reconciles clusters, publishes Events and handles errors.
+//! The controller of `ConsulCluster`.
 //!
-//! One reconciliation makes one observation and carries out one step. It never blocks to wait for a
-//! result but requeues the cluster, so no cluster delays another.
+//! A reconcile has five stages, and carries out one step. It never blocks to wait for a result but requeues the cluster, so no
+//! cluster delays another.
+//!
+//! | stage | from | to | effects |
+//! | --- | --- | --- | --- |
+//! | `read` | API objects, the agents' answers | `Snapshot` | only reads |
+//! | `observe` | `Snapshot` | `Observation` | pure |
+//! | `plan` | `Snapshot`, `Observation` | [`operator_apply::Plan`], `Intent` | pure |
+//! | [`operator_apply::apply`] | `Plan` | [`operator_apply::Outcome`] | writes |
+//! | `report` | all of the above | status, Events, requeue | pure |
 
-mod cluster_cache;
 mod reconcile;
+
+// The stages, in order.
+mod read;
+mod snapshot;
+
+mod observe;
+
+mod plan;
+
+mod report;
+
+// Pure modules that several stages use.
+mod defaults;
+mod node_agents;
+mod objects;
+mod resize;
+mod rollout;
+mod trial;
+mod volumes;
+
+// What is kept between reconciles.
+mod cluster_cache;
+mod steady_check;
+
+#[cfg(test)]
+mod fixtures;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -24,14 +57,15 @@ use kube::{Client, Resource, ResourceExt as _};
 use operator_api::crd::{ConsulCluster, ConsulRestore};
 use operator_api::names;
 use operator_kube::agents::Agents;
-use operator_kube::events::{self, ClusterEvent};
-use operator_kube::{Error, Shared};
+use operator_kube::events::ClusterEvent;
+use operator_kube::{Error, Shared, agents, diff, events, ownership, pod_status, targets};
 use operator_plan::plan::Step;
 use operator_runtime::runner::{self, ObjectMetadata, Runner, Scope, dependents};
 use operator_runtime::{Context, Key, Metrics, Options, publish, requeue};
 
-use cluster_cache::{ClusterCache, Repeat};
-use reconcile::{reconcile_cluster, reconcile_if_changed};
+use cluster_cache::ClusterCache;
+use reconcile::{reconcile, reconcile_if_changed};
+use report::Memory;
 
 /// Maximum number of concurrent reconciliations. Each mostly waits for responses.
 const CONCURRENCY: u16 = 32;
@@ -88,7 +122,7 @@ pub async fn run(
         pruned.cache.retain(clusters);
         pruned.metrics.retain_clusters(clusters);
     });
-    runner.run(shutdown, Arc::clone(worker), reconcile).await;
+    runner.run(shutdown, Arc::clone(worker), on_trigger).await;
 }
 
 /// The clusters to reconcile when an object changes: the cluster that it belongs to, and the clusters whose CA bundle it holds or
@@ -104,7 +138,8 @@ fn clusters_of(object: &ObjectMetadata) -> Vec<Key> {
     object.labels().iter().filter_map(cluster).collect()
 }
 
-async fn reconcile(object: Arc<ObjectMetadata>, worker: Arc<Worker>) -> Option<Duration> {
+/// Reconciles a cluster after a watch event or a timer. Returns the delay before the next reconcile.
+async fn on_trigger(object: Arc<ObjectMetadata>, worker: Arc<Worker>) -> Option<Duration> {
     let key = runner::key(&object);
     worker.metrics.reconciles.inc();
     if object.metadata.deletion_timestamp.is_some() {
@@ -113,17 +148,23 @@ async fn reconcile(object: Arc<ObjectMetadata>, worker: Arc<Worker>) -> Option<D
         return None;
     }
 
+    let waited = worker.cache.since_last_step(&key);
     let started = Instant::now();
-    let result = reconcile_if_changed(&key, object.resource_version(), &worker).await;
+    let result = reconcile_if_changed(&worker, &key, object.resource_version()).await;
     worker.metrics.reconciled(started.elapsed());
 
     match result {
-        Ok((step, pause)) => {
+        Ok((step, delay)) => {
             worker.metrics.step(&step);
-            worker.cache.succeeded(&key);
+            if let Some(waited) = waited
+                && !matches!(step, Step::Wait(_))
+            {
+                worker.metrics.waited.inc_by(waited.as_secs_f64());
+            }
+            worker.cache.with_memory(&key, Memory::recovered);
             let known = i64::try_from(worker.cache.len()).unwrap_or(i64::MAX);
             worker.metrics.clusters.set(known);
-            Some(pause)
+            Some(requeue::jitter(delay))
         }
         Err(Error::Gone) => {
             worker.cache.forget(&key);
@@ -136,21 +177,14 @@ async fn reconcile(object: Arc<ObjectMetadata>, worker: Arc<Worker>) -> Option<D
                 tracing::warn!(namespace = key.0, cluster = key.1, %error, "reconciliation failed");
             }
 
-            let failures = worker.cache.failed(&key);
-            // An object that cannot be applied is reported by a separate Event.
-            if !matches!(error, Error::Impossible(_)) && error.is_reported(failures) {
-                let event = events::warning("Failed", error.to_string());
-                let reference = object.object_ref(&ApiResource::erase::<ConsulCluster>(&()));
-                worker.publish_once(&key, &reference, event).await;
-            }
-
-            let delay = if error.is_passing() {
-                requeue::passing(failures)
-            } else {
-                requeue::failed(failures)
-            };
+            worker.cache.invalidate(&key);
+            let (events, delay) = worker
+                .cache
+                .with_memory(&key, |memory| report::failure(&error, memory));
+            let reference = object.object_ref(&ApiResource::erase::<ConsulCluster>(&()));
+            worker.publish(&reference, &events).await;
             tracing::debug!(namespace = key.0, cluster = key.1, %error, ?delay, "requeued");
-            Some(delay.max(error.retry_after()))
+            Some(requeue::jitter(delay).max(error.retry_after()))
         }
     }
 }
@@ -213,7 +247,7 @@ impl Worker {
     /// The reconcile failed. Retrying is safe.
     pub async fn reconcile(&self, namespace: &str, name: &str) -> Result<(Step, Duration), Error> {
         let key = (namespace.to_owned(), name.to_owned());
-        reconcile_cluster(&key, self.cache.versions(&key, None), self).await
+        Box::pin(reconcile(self, &key, self.cache.versions(&key, None))).await
     }
 
     /// Reconciles one cluster, with a quick check if it was steady at that resource version.
@@ -226,7 +260,7 @@ impl Worker {
         name: &str,
         version: Option<String>,
     ) -> Result<(Step, Duration), Error> {
-        reconcile_if_changed(&(namespace.to_owned(), name.to_owned()), version, self).await
+        reconcile_if_changed(self, &(namespace.to_owned(), name.to_owned()), version).await
     }
 
     /// Reports a change of a supporting object, which is then read again.
@@ -236,14 +270,9 @@ impl Worker {
         self.cache.support_object_changed(&key);
     }
 
-    /// Publishes an Event unless it was published recently.
-    async fn publish_once(&self, key: &Key, reference: &ObjectReference, event: ClusterEvent) {
-        if self.cache.is_new_event(key, Repeat::AfterSteady, &event) {
-            self.publish(reference, &event).await;
+    async fn publish(&self, reference: &ObjectReference, events: &[ClusterEvent]) {
+        for event in events {
+            publish(&self.recorder, reference, event).await;
         }
-    }
-
-    async fn publish(&self, reference: &ObjectReference, event: &ClusterEvent) {
-        publish(&self.recorder, reference, event).await;
     }
 }

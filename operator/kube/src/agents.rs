@@ -185,7 +185,8 @@ enum RequestError {
 
 /// Why an agent does not respond.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Silence {
+pub enum Silence {
+    /// Its certificate has expired.
     #[error(
         "its certificate has expired, and the agent will be restarted as soon as a valid certificate is available"
     )]
@@ -225,7 +226,7 @@ impl Agents {
 
     /// Whether the agent is unreachable because its certificate has expired. Always false through the API server's proxy, which
     /// does not verify certificates.
-    pub(super) async fn has_expired(&self, target: &Target) -> bool {
+    pub async fn has_expired(&self, target: &Target) -> bool {
         if let Some(probe) = &self.expiry_probe {
             return probe(target);
         }
@@ -246,7 +247,7 @@ impl Agents {
     }
 
     /// Like [`Agents::ask_all`], but also returns why the other agents did not respond.
-    pub(super) async fn ask_all_with_silences(
+    pub async fn ask_all_with_silences(
         &self,
         targets: &[Target],
         leader: Option<&str>,
@@ -356,7 +357,7 @@ impl Agents {
     }
 
     /// Whether the agent confirms that this token exists.
-    pub(crate) async fn knows_token(&self, target: &Target, token: &str) -> bool {
+    pub async fn knows_token(&self, target: &Target, token: &str) -> bool {
         let own = self.call(target, acl::token_self(), Some(token));
         Box::pin(own).await.is_ok()
     }

@@ -22,7 +22,7 @@ const OMITTED: [&str; 8] = [
 /// Whether `live` contains everything in `wanted`. Objects may have additional fields, from
 /// defaults or other managers. Lists must be equal; an empty list or object equals a missing one.
 /// Quantities are compared by value.
-pub(super) fn holds(live: &Value, wanted: &Value) -> bool {
+pub fn holds(live: &Value, wanted: &Value) -> bool {
     match (live, wanted) {
         (Value::Object(live), Value::Object(wanted)) => {
             wanted.iter().all(|(key, wanted)| match live.get(key) {
@@ -68,7 +68,7 @@ fn is_omitted(field: &str, value: &Value) -> bool {
 
 /// The operator's `managedFields` entries, one for each kind of request. Each field appears as `f:NAME`, and an empty object
 /// stands for a whole value.
-pub(super) fn own_fields(live: &ObjectMeta) -> impl Iterator<Item = &Value> {
+pub fn own_fields(live: &ObjectMeta) -> impl Iterator<Item = &Value> {
     let entries = live.managed_fields.iter().flatten();
     entries
         .filter(|entry| entry.manager.as_deref() == Some(names::MANAGER))
@@ -78,7 +78,7 @@ pub(super) fn own_fields(live: &ObjectMeta) -> impl Iterator<Item = &Value> {
 
 /// Whether `wanted` lacks a field that the operator has set before. The next update removes it.
 /// Elements of lists are not considered: [`holds`] compares them.
-pub(super) fn has_leftovers(live: &ObjectMeta, wanted: &Value) -> bool {
+pub fn has_leftovers(live: &ObjectMeta, wanted: &Value) -> bool {
     own_fields(live).any(|fields| lacks(wanted, fields))
 }
 

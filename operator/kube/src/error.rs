@@ -51,6 +51,12 @@ impl From<kube::Error> for Error {
     }
 }
 
+impl From<Problem> for Error {
+    fn from(problem: Problem) -> Self {
+        Error::Impossible(Box::new(problem))
+    }
+}
+
 impl From<serde_json::Error> for Error {
     fn from(error: serde_json::Error) -> Self {
         kube::Error::SerdeError(error).into()
@@ -58,8 +64,14 @@ impl From<serde_json::Error> for Error {
 }
 
 impl Error {
+    /// The error of a step that would replace a pod before the StatefulSet controller has seen the latest template.
+    pub fn unprocessed_template() -> Self {
+        let text = "the StatefulSet controller has not processed the latest template yet";
+        Error::Changed(text.to_owned())
+    }
+
     /// The response with which the API server rejected a request.
-    pub(super) fn status(&self) -> Option<&Status> {
+    pub fn status(&self) -> Option<&Status> {
         if let Error::Api(error) = self
             && let kube::Error::Api(status) = &**error
         {
@@ -91,7 +103,7 @@ impl Error {
 
     /// Whether the error certainly needs user action. 400 and 403 do not count, because webhooks and quotas return them and may
     /// accept the request later.
-    pub(super) fn is_permanent(&self) -> bool {
+    pub fn is_permanent(&self) -> bool {
         match self {
             Error::Api(_) => self.status().is_some_and(is_invalid),
             Error::Impossible(problem) => problem.is_permanent,
@@ -115,16 +127,16 @@ impl Error {
         }
     }
 
-    /// Whether the error concerns only one object, so that requests for other objects may still succeed.
-    pub(super) fn is_about_one_object(&self) -> bool {
+    /// Whether requests for other objects would fail too, because the API server is unreachable or another operator leads.
+    pub fn affects_all_requests(&self) -> bool {
         match self {
-            Error::Changed(_) | Error::Impossible(_) => true,
-            Error::Api(_) => self.status().is_some(),
+            Error::Api(_) => self.status().is_none(),
+            Error::Deposed | Error::Gone => true,
             Error::Agent(_)
-            | Error::Gone
+            | Error::Changed(_)
+            | Error::Impossible(_)
             | Error::Incomplete(_)
-            | Error::NotYet(_)
-            | Error::Deposed => false,
+            | Error::NotYet(_) => false,
         }
     }
 
@@ -205,7 +217,7 @@ mod tests {
     use super::*;
 
     fn refusal(status: serde_json::Value) -> Error {
-        kube::Error::Api(crate::fixtures::parse(status)).into()
+        kube::Error::Api(serde_json::from_value(status).unwrap()).into()
     }
 
     #[test]

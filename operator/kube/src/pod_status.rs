@@ -10,7 +10,6 @@ use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 
 use super::names;
-use super::objects::Workload as _;
 use operator_plan::observe::{Crash, Running, Start};
 
 /// How long a pod may be unscheduled, or without its volumes, before that counts as a problem. A new
@@ -33,11 +32,11 @@ const SETTINGS: &str = "if a setting is the cause, correct spec.config or spec.e
 const IMMEDIATE_SECONDS_MAX: f64 = 3.0;
 
 /// Number of log lines that explain a crash, and the maximum length of each.
-pub(super) const LOG_LINES: usize = 3;
+pub const LOG_LINES: usize = 3;
 const LOG_LINE_CHARS_MAX: usize = 250;
 
 /// Configuration hash of a pod or pod template.
-pub(super) fn revision(metadata: &ObjectMeta) -> String {
+pub fn revision(metadata: &ObjectMeta) -> String {
     let labels = metadata.labels.as_ref();
     labels
         .and_then(|labels| labels.get(names::REVISION))
@@ -46,17 +45,17 @@ pub(super) fn revision(metadata: &ObjectMeta) -> String {
 }
 
 /// Configuration hash of the pods of a template.
-pub(super) fn template_revision(template: &PodTemplateSpec) -> String {
+pub fn template_revision(template: &PodTemplateSpec) -> String {
     template.metadata.as_ref().map(revision).unwrap_or_default()
 }
 
 /// The pod in the template of a StatefulSet.
-pub(super) fn template_pod(set: &StatefulSet) -> Option<&PodSpec> {
+pub fn template_pod(set: &StatefulSet) -> Option<&PodSpec> {
     set.spec.as_ref()?.template.spec.as_ref()
 }
 
 /// Whether the StatefulSet controller has processed the latest spec.
-pub(super) fn is_processed(set: &StatefulSet) -> bool {
+pub fn is_processed(set: &StatefulSet) -> bool {
     set.status
         .as_ref()
         .and_then(|status| status.observed_generation)
@@ -64,23 +63,23 @@ pub(super) fn is_processed(set: &StatefulSet) -> bool {
 }
 
 /// The agent among the containers of a pod. Others may come before it.
-pub(super) fn agent_spec(pod: Option<&PodSpec>) -> Option<&Container> {
+pub fn agent_spec(pod: Option<&PodSpec>) -> Option<&Container> {
     let mut containers = pod?.containers.iter();
     containers.find(|container| container.name == names::CONTAINER)
 }
 
 /// Image of the agent.
-pub(super) fn agent_image(pod: Option<&PodSpec>) -> Option<&str> {
+pub fn agent_image(pod: Option<&PodSpec>) -> Option<&str> {
     agent_spec(pod)?.image.as_deref()
 }
 
 /// Image of the agent in the template of a StatefulSet.
-pub(super) fn template_image(set: &StatefulSet) -> Option<&str> {
+pub fn template_image(set: &StatefulSet) -> Option<&str> {
     agent_image(template_pod(set))
 }
 
 /// Whether the pod has `-bootstrap`, and must be replaced to remove it. False for an ephemeral server, which keeps its pod.
-pub(super) fn has_bootstrap_flag(pod: Option<&PodSpec>) -> bool {
+pub fn has_bootstrap_flag(pod: Option<&PodSpec>) -> bool {
     let mut volumes = pod.into_iter().flat_map(|pod| pod.volumes.iter().flatten());
     let is_ephemeral = volumes.any(|volume| volume.name == "data" && volume.empty_dir.is_some());
     let args = agent_spec(pod).and_then(|agent| agent.args.as_ref());
@@ -88,30 +87,30 @@ pub(super) fn has_bootstrap_flag(pod: Option<&PodSpec>) -> bool {
 }
 
 /// Whether the template of the StatefulSet has `-bootstrap`.
-pub(super) fn has_bootstrap_template(set: &StatefulSet) -> bool {
+pub fn has_bootstrap_template(set: &StatefulSet) -> bool {
     has_bootstrap_flag(template_pod(set))
 }
 
 /// Status of each container.
-pub(super) fn containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
+pub fn containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
     pod.status
         .iter()
         .flat_map(|status| status.container_statuses.iter().flatten())
 }
 
 /// Status of the agent's container.
-pub(super) fn agent_container(pod: &Pod) -> Option<&ContainerStatus> {
+pub fn agent_container(pod: &Pod) -> Option<&ContainerStatus> {
     containers(pod).find(|status| status.name == names::CONTAINER)
 }
 
 /// The pod's condition of this type, if it has this status.
-pub(super) fn condition<'a>(pod: &'a Pod, kind: &str, status: &str) -> Option<&'a PodCondition> {
+pub fn condition<'a>(pod: &'a Pod, kind: &str, status: &str) -> Option<&'a PodCondition> {
     let mut conditions = pod.status.as_ref()?.conditions.iter().flatten();
     conditions.find(|condition| condition.type_ == kind && condition.status == status)
 }
 
 /// The container's `waiting` state, if it is waiting.
-pub(super) fn waiting(status: &ContainerStatus) -> Option<&ContainerStateWaiting> {
+pub fn waiting(status: &ContainerStatus) -> Option<&ContainerStateWaiting> {
     status.state.as_ref()?.waiting.as_ref()
 }
 
@@ -122,7 +121,7 @@ fn last_exit(status: &ContainerStatus) -> Option<&ContainerStateTerminated> {
 }
 
 /// The latest crash of the agent or one of these sidecars. Deletions, evictions and node reboots are not crashes.
-pub(super) fn last_crash(pod: &Pod, sidecars: &[String]) -> Option<Crash> {
+pub fn last_crash(pod: &Pod, sidecars: &[String]) -> Option<Crash> {
     let is_disrupted = pod.status.as_ref()?.reason.is_some()
         || condition(pod, "DisruptionTarget", "True").is_some();
     if pod.metadata.deletion_timestamp.is_some() || is_disrupted {
@@ -168,7 +167,7 @@ pub(super) fn last_crash(pod: &Pod, sidecars: &[String]) -> Option<Crash> {
 }
 
 /// Whether the kubelet has not seen the container exit, as after a reboot of its node.
-pub(super) fn has_unknown_cause(exit: &ContainerStateTerminated) -> bool {
+pub fn has_unknown_cause(exit: &ContainerStateTerminated) -> bool {
     matches!(
         exit.reason.as_deref(),
         Some("Unknown" | "ContainerStatusUnknown")
@@ -176,7 +175,7 @@ pub(super) fn has_unknown_cause(exit: &ContainerStateTerminated) -> bool {
 }
 
 /// The end of a log, on one line.
-pub(super) fn last_lines(log: &str) -> String {
+pub fn last_lines(log: &str) -> String {
     let lines: Vec<_> = log
         .lines()
         .map(str::trim)
@@ -193,7 +192,7 @@ pub(super) fn last_lines(log: &str) -> String {
 }
 
 /// When the agent's container last ended, unless it is running again.
-pub(super) fn ended_at(pod: &Pod) -> Option<Timestamp> {
+pub fn ended_at(pod: &Pod) -> Option<Timestamp> {
     let status = agent_container(pod)?;
     let state = status.state.as_ref()?;
     if state.running.is_some() {
@@ -203,27 +202,27 @@ pub(super) fn ended_at(pod: &Pod) -> Option<Timestamp> {
 }
 
 /// When the agent was OOM-killed, if that was its last exit.
-pub(super) fn out_of_memory_at(pod: &Pod) -> Option<Timestamp> {
+pub fn out_of_memory_at(pod: &Pod) -> Option<Timestamp> {
     let ended = last_exit(agent_container(pod)?)?;
     let at = ended.finished_at.as_ref()?.0;
     (ended.reason.as_deref() == Some("OOMKilled")).then_some(at)
 }
 
 /// Address of the agent, if its container is running.
-pub(super) fn agent_address(pod: &Pod) -> Option<&str> {
+pub fn agent_address(pod: &Pod) -> Option<&str> {
     agent_container(pod)?.state.as_ref()?.running.as_ref()?;
     pod.status.as_ref()?.pod_ip.as_deref()
 }
 
 /// Whether the agent has a port with that name.
-pub(super) fn has_port(pod: &Pod, port: &str) -> bool {
+pub fn has_port(pod: &Pod, port: &str) -> bool {
     let ports = agent_spec(pod.spec.as_ref()).and_then(|agent| agent.ports.as_ref());
     let mut ports = ports.into_iter().flatten();
     ports.any(|found| found.name.as_deref() == Some(port))
 }
 
 /// Whether an argument of the agent refers to a configuration file with that name.
-pub(super) fn uses_config_file(pod: &Pod, file: &str) -> bool {
+pub fn uses_config_file(pod: &Pod, file: &str) -> bool {
     let args = agent_spec(pod.spec.as_ref()).and_then(|agent| agent.args.as_ref());
     args.is_some_and(|args| args.iter().any(|arg| arg.rsplit('/').next() == Some(file)))
 }
@@ -307,15 +306,16 @@ fn wait_reason(status: &ContainerStatus) -> Option<String> {
 
 /// Whether `kubectl rollout restart` was run after the pod was created, and within the last hour. Older requests are ignored,
 /// because release 0.2.0 ignored them and an operator upgrade must not restart servers.
-pub(super) fn is_restart_due(set: &StatefulSet, pod: &Pod, now: Timestamp) -> bool {
+pub fn is_restart_due(set: &StatefulSet, pod: &Pod, now: Timestamp) -> bool {
     let is_recent = |asked: &String| {
         asked
             .parse()
             .is_ok_and(|at| now.duration_since(at).as_hours() < 1)
     };
     let at = |metadata: &ObjectMeta| metadata.annotations.as_ref()?.get(RESTARTED_AT).cloned();
-    set.template()
-        .and_then(|template| at(template.metadata.as_ref()?))
+    set.spec
+        .as_ref()
+        .and_then(|spec| at(spec.template.metadata.as_ref()?))
         .filter(is_recent)
         .is_some_and(|asked| Some(asked) != at(&pod.metadata))
 }
@@ -350,7 +350,7 @@ fn lost(pod: &Pod, now: Timestamp) -> Option<String> {
 }
 
 /// Whether the pod has been on its node for a while, and the agent's container is not created yet.
-pub(super) fn is_delayed(pod: &Pod, now: Timestamp) -> bool {
+pub fn is_delayed(pod: &Pod, now: Timestamp) -> bool {
     let waiting = agent_container(pod).and_then(|status| waiting(status)?.reason.as_deref());
     let since = pod
         .status
@@ -362,12 +362,12 @@ pub(super) fn is_delayed(pod: &Pod, now: Timestamp) -> bool {
 }
 
 /// Seconds since `at`. Clamped at zero because of clock skew.
-pub(super) fn age_seconds(at: &Time, now: Timestamp) -> f64 {
+pub fn age_seconds(at: &Time, now: Timestamp) -> f64 {
     (now.as_millisecond() - at.0.as_millisecond()).max(0) as f64 / 1000.0
 }
 
 /// Why the pod does not start, unless that is likely to pass within seconds.
-pub(super) fn start_problem(pod: &Pod, now: Timestamp) -> Option<String> {
+pub fn start_problem(pod: &Pod, now: Timestamp) -> Option<String> {
     if pod.metadata.deletion_timestamp.is_some() {
         return None;
     }
@@ -400,7 +400,8 @@ fn init_problem(pod: &Pod) -> Option<String> {
     Some(format!("init container {}: {why}", failing.name))
 }
 
-pub(super) fn container_problem(status: &ContainerStatus) -> Option<String> {
+/// Why a container does not run, if that needs an explanation.
+pub fn container_problem(status: &ContainerStatus) -> Option<String> {
     let waiting = waiting(status)?;
     let reason = waiting.reason.as_deref().unwrap_or_default();
     match reason {
@@ -435,7 +436,8 @@ pub(super) fn container_problem(status: &ContainerStatus) -> Option<String> {
     }
 }
 
-pub(super) fn reason_and_message(reason: &str, message: Option<&str>) -> String {
+/// Joins a reason with its message, if it has one.
+pub fn reason_and_message(reason: &str, message: Option<&str>) -> String {
     let text = match message {
         Some(message) if !message.is_empty() => format!("{reason}: {message}"),
         _ => reason.to_owned(),

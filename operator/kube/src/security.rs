@@ -1,134 +1,16 @@
-//! Reconciles the security of a cluster: saves its Secret, observes the agents, and carries out
-//! the action that [`operator_plan::security`] decides on.
-
-mod apply;
-mod issuer;
-mod observe;
-mod secrets;
+//! Reads the Secret of a cluster, and selects the credentials for requests to its agents.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use agent_io::OsRandom;
+use agent_client::api::acl;
 use k8s_openapi::api::core::v1::{Pod, Secret};
 
-use super::agents::AgentCredentials;
-use super::{Error, Kube, names, pod_status};
-pub use issuer::OsIssuer;
-pub use observe::are_former_tokens_revoked;
-use operator_api::crd::{ConsulCluster, ConsulClusterStatus, Stage, condition};
-use operator_plan::observe::Observed;
-use operator_plan::plan::Scope;
-use operator_plan::security::{
-    self, Action, ClusterSecrets, Data, agent_files, certificate_name, decide,
-};
-
-/// Result of a security reconciliation.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct SecurityOutcome {
-    /// Current change or problem. None if everything matches the spec.
-    pub message: Option<String>,
-    /// Delay before the next reconciliation. None if nothing is left to do.
-    pub requeue_after: Option<Duration>,
-}
-
-impl SecurityOutcome {
-    pub(super) fn report(&mut self, text: impl std::fmt::Display) {
-        self.message = Some(match &self.message {
-            Some(earlier) => format!("{earlier}; {text}"),
-            None => text.to_string(),
-        });
-    }
-
-    pub(super) fn requeue_within(&mut self, delay: Duration) {
-        self.requeue_after = Some(delay.min(self.requeue_after.unwrap_or(delay)));
-    }
-}
-
-/// Maximum length of the security message in the status.
-const MESSAGE_CHARS_MAX: usize = 1024;
-
-/// Requeue delay after a security change.
-pub(super) const SOON: Duration = Duration::from_secs(1);
-/// Requeue delay while waiting, for example for files to reach the pods, which takes a minute or two.
-pub(super) const LATER: Duration = Duration::from_secs(4);
-
-impl Kube {
-    /// See [`credentials_by_pod`].
-    pub(super) fn credentials_by_pod(&self) -> impl Fn(&Pod, bool) -> Arc<AgentCredentials> {
-        credentials_by_pod(&self.cluster, self.secrets.as_ref())
-    }
-
-    /// Carries out the next security action within this scope.
-    pub(super) async fn secure(
-        &self,
-        observed: &Observed,
-        scope: Scope,
-        outcome: &mut SecurityOutcome,
-    ) -> Result<(), Error> {
-        let Some(secrets) = &self.secrets else {
-            return Ok(());
-        };
-        let Kube {
-            cluster,
-            user_secrets,
-            ..
-        } = self;
-        let evidence = self.evidence(observed, secrets, scope).await;
-        let action = match scope {
-            Scope::All | Scope::WithoutRestarts => decide(
-                cluster,
-                secrets,
-                user_secrets,
-                &evidence,
-                &OsRandom,
-                &OsIssuer,
-            ),
-            Scope::Renewal => {
-                security::decide_renewal(cluster, secrets, user_secrets, &evidence, &OsIssuer)
-            }
-            Scope::Hibernated => {
-                security::decide_at_rest(cluster, secrets, user_secrets, evidence.now, &OsIssuer)
-            }
-        };
-
-        let (message, delay) = match (self.carry_out_action(&action, observed).await, &action) {
-            // Not urgent, so report the agent's error and retry later.
-            (Err(Error::Agent(refused)), _) => (Some(refused.to_string()), Some(LATER)),
-            (Err(error), _) => return Err(error),
-            (_, Action::Nothing) => (security::unapplied(cluster, secrets, user_secrets), None),
-            (_, Action::Wait(_) | Action::Reload(_) | Action::Restart(_)) => {
-                (Some(action.to_string()), Some(LATER))
-            }
-            _ => {
-                tracing::info!(cluster = self.name, "security: {action}");
-                (Some(action.to_string()), Some(SOON))
-            }
-        };
-
-        for message in self.rebuild_message().into_iter().chain(message) {
-            outcome.report(message);
-        }
-        // A certificate renewal runs alongside another step, so it must not set the requeue delay and slow that step down.
-        if scope != Scope::Renewal
-            && let Some(delay) = delay
-        {
-            outcome.requeue_within(delay);
-        }
-        Ok(())
-    }
-
-    /// Adds the security message to the status and to the condition `Reconciling`.
-    pub fn add_security_status(&self, status: &mut ConsulClusterStatus, message: Option<String>) {
-        let message = message.map(|text| text.chars().take(MESSAGE_CHARS_MAX).collect::<String>());
-        if let Some(message) = &message {
-            crate::status::add_note(status, &format!("security: {message}"));
-        }
-        if let Some(security) = &mut status.security {
-            security.message = message;
-        }
-    }
-}
+use super::agents::{AgentCredentials, Agents, Target};
+use super::targets::{ready_servers, recorded_leader};
+use super::{Error, Shared, names, pod_status};
+use operator_api::crd::{ConsulCluster, Stage, condition};
+use operator_plan::security::token_rotation::{KnownToken, State, after_rotation};
+use operator_plan::security::{self, ClusterSecrets, Data, agent_files, certificate_name};
 
 /// Returns a function that selects the credentials for an agent from its pod's ports and arguments.
 pub fn credentials_by_pod(
@@ -189,9 +71,53 @@ pub fn read_cluster_secrets(secret: Secret) -> Result<ClusterSecrets, security::
 }
 
 /// The keys and values of a Secret.
-pub(super) fn data(secret: Secret) -> Data {
+pub fn data(secret: Secret) -> Data {
     let data = secret.data.unwrap_or_default();
     data.into_iter()
         .map(|(key, bytes)| (key, bytes.0))
         .collect()
+}
+
+/// Whether the leader confirms that no former management token has permissions. True if there are none.
+///
+/// # Errors
+/// An API error, or the cluster's Secret is damaged.
+pub async fn are_former_tokens_revoked(
+    shared: &Shared,
+    namespace: &str,
+    cluster: &ConsulCluster,
+) -> Result<bool, Error> {
+    if security::stages(cluster).acl < Stage::Full {
+        return Ok(true);
+    }
+    let (servers, secrets) = ready_servers(&shared.client, namespace, cluster).await?;
+    let Some(state) = secrets.as_ref().and_then(after_rotation) else {
+        return Ok(true);
+    };
+
+    // Query the leader, because a follower may not have installed a restored snapshot yet.
+    let leader = recorded_leader(cluster);
+    let Some(leader) = servers.iter().find(|server| Some(&*server.node) == leader) else {
+        return Ok(false);
+    };
+    let known = known_tokens(&shared.agents, leader, cluster, state).await;
+    Ok(known.is_some_and(|known| state.revocations(&known).is_empty()))
+}
+
+/// The current and former management tokens that exist. `None` if the leader gives no definite answer for one of them.
+pub async fn known_tokens(
+    agents: &Agents,
+    leader: &Target,
+    cluster: &ConsulCluster,
+    state: &State,
+) -> Option<Vec<KnownToken>> {
+    let mut known = Vec::new();
+    for secret in state.watched() {
+        let response = agents.call(leader, acl::token_self(), Some(secret));
+        match response.await {
+            Err(error) if error.is_forbidden => {}
+            other => known.push(KnownToken::read(cluster, secret, &other.ok()?)?),
+        }
+    }
+    Some(known)
 }

@@ -13,7 +13,7 @@ use kube::{Api, ResourceExt as _};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::apply::api_writes::patch_despite_status;
+use super::requests::patch_despite_status;
 use super::{Error, names};
 
 /// Time within which a holder must delete its pod or release the lock.
@@ -107,5 +107,5 @@ async fn write(
     note: Value,
 ) -> Result<StatefulSet, Error> {
     let patch = json!({"metadata": {"annotations": {names::STOP_LOCK: note}}});
-    patch_despite_status(api, set, MANAGER, patch).await
+    patch_despite_status(api, &set.metadata, MANAGER, patch).await
 }

@@ -40,7 +40,7 @@ pub fn target(
 }
 
 /// The agents in these pods that can be queried.
-pub(super) fn running(
+pub fn running(
     cluster: &ConsulCluster,
     namespace: &str,
     pods: &[Pod],
@@ -54,11 +54,7 @@ pub(super) fn running(
 }
 
 /// The observed leader among these agents.
-pub(super) fn leader(
-    targets: Vec<Target>,
-    desired: &Desired,
-    observed: &Observed,
-) -> Option<Target> {
+pub fn leader(targets: Vec<Target>, desired: &Desired, observed: &Observed) -> Option<Target> {
     let leader = ClusterState::new(desired, observed).leader?.slot;
     targets
         .into_iter()
@@ -66,12 +62,12 @@ pub(super) fn leader(
 }
 
 /// Selects the pods of a cluster that have this role.
-pub(super) fn pods_of_role(cluster: &str, role: &str) -> ListParams {
+pub fn pods_of_role(cluster: &str, role: &str) -> ListParams {
     ListParams::default().labels(&names::pod_selector(cluster, role))
 }
 
 /// Node name of the leader according to the status.
-pub(super) fn recorded_leader(cluster: &ConsulCluster) -> Option<&str> {
+pub fn recorded_leader(cluster: &ConsulCluster) -> Option<&str> {
     cluster.status.as_ref()?.leader.as_deref()
 }
 
@@ -109,7 +105,7 @@ pub async fn find_server(
 }
 
 /// The servers whose agents are ready, and the secrets of their cluster.
-pub(super) async fn ready_servers(
+pub async fn ready_servers(
     client: &Client,
     namespace: &str,
     cluster: &ConsulCluster,

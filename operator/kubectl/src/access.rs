@@ -13,8 +13,9 @@ use serde_json::Value;
 use super::read::KubeContext;
 use operator_api::crd::{ConsulCluster, ExternalAccess, ExternalAccessType, condition};
 use operator_api::names;
+use operator_kube::addresses::recorded_address;
 use operator_kube::agents::{Agents, Reach, Target};
-use operator_kube::{find_server, read_cluster_secrets, recorded_address};
+use operator_kube::{find_server, read_cluster_secrets};
 use operator_plan::security::ClusterSecrets;
 
 /// The keys, certificates and tokens of a cluster. None if it has never had any.

@@ -118,6 +118,12 @@ pub fn exposure(cluster: &operator_api::crd::ConsulCluster) -> Option<ClusterEve
     ))
 }
 
+/// The warning that a rollout continues without its gate.
+pub fn unguarded_rollout(why: &str) -> ClusterEvent {
+    let note = format!("a deleted pod gets the new template before the rollout reaches it: {why}");
+    warning("UnguardedRollout", note)
+}
+
 /// The warning that a second operator has written the status while this operator was the elected leader.
 pub fn second_operator(other: &str, own: &str) -> ClusterEvent {
     warning(

@@ -52,6 +52,8 @@ pub const OPERATOR_TOKEN: &str = "Operator of ConsulCluster";
 /// Prefix of the description of a replication token.
 pub const REPLICATION_TOKEN: &str = "Replication to";
 
+/// Name of the ACL policy of the agents' token.
+pub const AGENT_POLICY: &str = "consul-operator-agents";
 /// Name of the ACL policy with which agents answer DNS.
 pub const DNS_POLICY: &str = "consul-operator-dns";
 

@@ -1,4 +1,4 @@
-//! Delays before the next reconciliation. Pure, except for the jitter.
+//! Delays before the next reconciliation. Pure, except for [`jitter`], which the controllers apply last.
 
 use std::time::Duration;
 
@@ -40,12 +40,12 @@ fn grow((first, most): (Duration, Duration), times: u32) -> Duration {
 
 /// Delay after the nth consecutive error, counted from 0.
 pub fn failed(times: u32) -> Duration {
-    jitter(grow(FAILED, times))
+    grow(FAILED, times)
 }
 
 /// Delay after the nth consecutive transient error, counted from 0.
 pub fn passing(times: u32) -> Duration {
-    jitter(grow(PASSING, times))
+    grow(PASSING, times)
 }
 
 /// Delay after the nth consecutive error of a watch, counted from 0.
@@ -56,19 +56,17 @@ pub(crate) fn watch(times: u32) -> Duration {
 /// Delay after a step that was planned for the nth time in a row, counted from 0.
 pub fn after(step: &Step, same: u32) -> Duration {
     match step {
-        Step::Steady | Step::Hibernated { .. } => jitter(STEADY),
+        Step::Steady | Step::Hibernated { .. } => STEADY,
         Step::Stalled(_)
-        | Step::Wait(Waiting::Paused | Waiting::PausedBefore(_) | Waiting::Retry(_)) => {
-            jitter(IDLE)
-        }
+        | Step::Wait(Waiting::Paused | Waiting::PausedBefore(_) | Waiting::Retry(_)) => IDLE,
         // The cluster is blocked on Kubernetes. A long delay is enough, because watches report most of the changes that unblock
         // it.
-        Step::Wait(Waiting::Blocked(_)) => jitter(WAIT_MAX),
+        Step::Wait(Waiting::Blocked(_)) => WAIT_MAX,
         Step::Wait(Waiting::Trial { .. }) if same < 200 => TRIAL,
         // Short delays for half a minute, then longer ones.
         Step::Wait(_) => match same.checked_sub(200) {
             None => WAIT_MIN,
-            Some(more) => jitter((WAIT_MIN + WAIT_MIN.saturating_mul(more)).min(WAIT_MAX)),
+            Some(more) => (WAIT_MIN + WAIT_MIN.saturating_mul(more)).min(WAIT_MAX),
         },
         // If the same step is planned again, the last attempt had no effect, so back off.
         _ => (AFTER_STEP * 2_u32.saturating_pow(same.min(7))).min(WAIT_MAX),
@@ -82,7 +80,7 @@ pub fn in_trial(delay: Duration) -> Duration {
 
 /// Caps the delay while an object cannot be applied, because no watch reports when the cause is resolved.
 pub fn with_problems(delay: Duration) -> Duration {
-    delay.min(jitter(IDLE))
+    delay.min(IDLE)
 }
 
 #[cfg(test)]

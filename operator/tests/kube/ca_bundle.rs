@@ -58,8 +58,11 @@ async fn ca_bundle_is_copied_to_labelled_namespaces_without_overwriting_foreign_
     assert_eq!(published(&platform, "configmaps@leaves"), None);
     platform.world().change("tls", json!({}));
     rounds(&platform, 1).await;
-    assert_eq!(published(&platform, "configmaps"), None);
     assert_eq!(published(&platform, "configmaps@shop"), None);
+    // The cluster's own ConfigMap goes once a reconcile has seen that no copy is left.
+    assert!(published(&platform, "configmaps").is_some());
+    rounds(&platform, 1).await;
+    assert_eq!(published(&platform, "configmaps"), None);
     assert_eq!(published(&platform, "configmaps@taken").unwrap(), "theirs");
 }
 
@@ -161,6 +164,7 @@ async fn a_reconcile_writes_at_most_a_hundred_ca_config_maps() {
             assert!(applied.contains(said), "{applied}");
         }
     }
+    rounds(&platform, 1).await;
     assert_eq!(published(&platform, "configmaps"), None);
 }
 

@@ -70,6 +70,11 @@ pub enum Mode {
 }
 
 impl Desired {
+    /// Ordinal of the server with this node name.
+    pub fn server_ordinal(&self, name: &str) -> Option<usize> {
+        self.server_slots.iter().position(|slot| slot.name == name)
+    }
+
     /// Derives the desired state from the resource. `address` returns the address of an agent by
     /// mode and ordinal.
     pub fn new(cluster: &ConsulCluster, address: impl Fn(Mode, usize) -> String) -> Self {

@@ -1,0 +1,148 @@
+//! Turns the work on certificates, tokens and federation that [`operator_plan::plan::Upkeep`] chooses into tasks.
+
+use std::time::Duration;
+
+use super::{
+    Context, Keys, Purpose, Task, UpkeepNotes, federation, reload, secrets, security, upkeep_input,
+};
+use crate::read::secrets::security_status;
+use operator_plan::plan::{Scope, Step, Task as Upkeep};
+use operator_plan::security::{Action, Stages};
+
+/// Requeue delay after a security change.
+const SOON: Duration = Duration::from_secs(1);
+/// Requeue delay while waiting, for example for files to reach the pods, which takes a minute or two.
+const LATER: Duration = Duration::from_secs(4);
+/// Reconcile interval of a federated cluster.
+const FEDERATION_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The tasks that follow the step, and what the status says about them.
+pub(super) fn tasks(context: &Context<'_>, keys: Keys<'_>) -> (Vec<Task>, UpkeepNotes) {
+    let chosen = &context.decision.upkeep;
+    let input = upkeep_input(
+        context.snapshot,
+        context.observation,
+        context.decision.may_change,
+    );
+    let mut notes = UpkeepNotes {
+        deferred: input.waiting_rotations(chosen),
+        if_skipped: input.waiting_rotations(&[]),
+        ..UpkeepNotes::default()
+    };
+
+    let mut tasks = Vec::new();
+    if let Step::Reload { agents } = context.step {
+        tasks.extend(reload::refresh_files(context, agents));
+    }
+    for upkeep in chosen {
+        let needed = tasks_of(context, upkeep, keys, &mut notes).into_iter();
+        tasks.extend(needed.map(|task| secrets::after_storing(context, task)));
+    }
+    (tasks, notes)
+}
+
+fn tasks_of(
+    context: &Context<'_>,
+    upkeep: &Upkeep,
+    keys: Keys<'_>,
+    notes: &mut UpkeepNotes,
+) -> Vec<Task> {
+    match upkeep {
+        Upkeep::CreateSecrets => {
+            notes.action = Some("created keys, certificates and tokens".to_owned());
+            notes.is_change = true;
+            notes.requeue_within(SOON);
+            let writes = secrets::issue(context, Stages::default(), keys).map(|issued| {
+                let status = context
+                    .change_status(|status| status.security = Some(security_status(&issued)));
+                vec![secrets::create(context, &issued), status]
+            });
+            vec![Task::attempt(Purpose::Security(None), writes)]
+        }
+        Upkeep::RegainAccess => vec![Task::attempt(
+            Purpose::BestEffort,
+            security::regain_access(context),
+        )],
+        Upkeep::RevokeFormerTokens => {
+            let repairs = security::token_repairs(context);
+            if !repairs.is_empty() {
+                notes.requeue_within(LATER);
+            }
+            // Each repair is a task of its own, so that old tokens are revoked even if creating a token fails.
+            let task = |repair| {
+                Task::attempt(Purpose::Revocation, security::change_token(context, repair))
+            };
+            repairs.iter().map(task).collect()
+        }
+        Upkeep::Secure(scope) => secure(context, *scope, keys, notes),
+        Upkeep::SaveFederation(changed) => {
+            notes.requeue_within(SOON);
+            vec![Task::new(Purpose::Object, secrets::save(context, changed))]
+        }
+        Upkeep::JoinPrimary => vec![federation::reconnect(federation::join_primary(context))],
+        Upkeep::ReloadLeader(leader) => {
+            let leader = std::slice::from_ref(leader);
+            let mut tasks = reload::refresh_files(context, leader);
+            tasks.push(federation::reconnect(Ok(reload::reload(context, leader))));
+            tasks
+        }
+        Upkeep::ReloadNodeAgents => {
+            let Some((write, awaited)) = reload::node_agents(context) else {
+                return Vec::new();
+            };
+            notes.awaited = Some(awaited);
+            notes.requeue_within(LATER);
+            vec![Task::new(Purpose::NodeAgents, write)]
+        }
+        Upkeep::PollDatacenters => {
+            notes.requeue_within(FEDERATION_INTERVAL);
+            Vec::new()
+        }
+    }
+}
+
+/// The tasks of the next security action within this scope.
+fn secure(
+    context: &Context<'_>,
+    scope: Scope,
+    keys: Keys<'_>,
+    notes: &mut UpkeepNotes,
+) -> Vec<Task> {
+    let stored = &context.snapshot.secrets;
+    let Some(own) = &stored.own else {
+        return Vec::new();
+    };
+    // Both would replace the Secret that was read, so the second write would revert the first.
+    let mut others = context.decision.upkeep.iter();
+    if others.any(|other| matches!(other, Upkeep::SaveFederation(_))) {
+        return Vec::new();
+    }
+
+    let action = security::decide(context, own, scope, keys);
+    let (message, delay) = match &action {
+        Action::Nothing => (
+            operator_plan::security::unapplied(context.cluster, own, &stored.user),
+            None,
+        ),
+        Action::Wait(_) | Action::Reload(_) | Action::Restart(_) => {
+            (Some(action.to_string()), Some(LATER))
+        }
+        _ => (Some(action.to_string()), Some(SOON)),
+    };
+    notes.action = message;
+    notes.is_change = delay == Some(SOON);
+
+    // A certificate renewal runs alongside another step, so it must not set the requeue delay and slow that step down.
+    let mut retry = None;
+    if scope != Scope::Renewal {
+        notes.action_delay = delay;
+        retry = Some(LATER);
+    }
+    security::tasks(context, own, &action, &Purpose::Security(retry))
+}
+
+impl UpkeepNotes {
+    fn requeue_within(&mut self, delay: Duration) {
+        self.requeue_after = Some(delay.min(self.requeue_after.unwrap_or(delay)));
+    }
+}

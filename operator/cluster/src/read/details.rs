@@ -1,0 +1,107 @@
+//! Reads the objects and answers that only some plans need.
+
+use futures::FutureExt as _;
+use k8s_openapi::api::apps::v1::StatefulSet;
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::api::ListParams;
+
+use super::secrets::mounted_secrets;
+use super::{Reader, or_refusal};
+use crate::objects::Kind;
+use crate::plan::Needs;
+use crate::snapshot::{Details, Snapshot};
+use crate::{Error, names};
+use operator_api::crd::ConsulRestore;
+use operator_backup::initial_restore;
+
+impl Reader<'_> {
+    pub(super) async fn details(
+        &self,
+        snapshot: &Snapshot,
+        needs: Needs,
+    ) -> Result<Details, Error> {
+        let mut details = Details::default();
+        if needs.support {
+            details.support = Some(self.support(snapshot).boxed().await?);
+        }
+        if needs.ca_bundles {
+            details.ca_bundles = Some(self.ca_bundles(snapshot).boxed().await?);
+        }
+        if needs.metadata {
+            details.metadata = Some(self.all_metadata().boxed().await?);
+        }
+
+        for name in needs.claims {
+            let found = self.api::<PersistentVolumeClaim>().get_opt(&name).await?;
+            details.claims.insert(name, found);
+        }
+        if needs.named_set {
+            let name = names::server(self.name);
+            let found = self.api::<StatefulSet>().get_metadata_opt(&name).await?;
+            details.named_set = found.map(|found| found.metadata);
+        }
+        if needs.restore {
+            let name = initial_restore::name(self.cluster);
+            let found = self.api::<ConsulRestore>().get_opt(&name).await;
+            // Do not fail the read stage, which would also block repairs.
+            details.restore = Some(found.map_err(|error| error.to_string()));
+        }
+        if needs.protection {
+            details.is_protection_enforced = self.is_protection_enforced().boxed().await;
+        }
+
+        let leader = needs.leader.as_ref();
+        if needs.security {
+            details.security = Some(self.security(snapshot, leader).boxed().await);
+        }
+        if needs.management_tokens {
+            details.management_tokens = self.management_tokens(snapshot, leader).boxed().await;
+        }
+        if let Some(leader) = leader
+            && needs.node_agent_settings
+        {
+            let outdated = self.outdated_node_agents(snapshot, leader).boxed().await?;
+            details.outdated_node_agents = Some(outdated);
+        }
+        Ok(details)
+    }
+
+    /// The metadata of every object that gets `spec.commonMetadata`. Pods and claims come last: every snapshot includes the
+    /// servers' pods and claims, so an interrupted update is noticed.
+    async fn all_metadata(&self) -> Result<Vec<(Kind, ObjectMeta)>, Error> {
+        let mut all = Vec::new();
+        let secrets = mounted_secrets(self.name).into_iter();
+        for name in secrets.chain([names::cluster_secrets(self.name)]) {
+            let found = self.dynamic(Kind::Secret).get_metadata_opt(&name).await;
+            if let Ok(Some(found)) = or_refusal(found)? {
+                all.push((Kind::Secret, found.metadata));
+            }
+        }
+
+        for kind in [
+            Kind::ServiceAccount,
+            Kind::ConfigMap,
+            Kind::PodDisruptionBudget,
+            Kind::NetworkPolicy,
+            Kind::DaemonSet,
+            Kind::StatefulSet,
+            Kind::Pod,
+            Kind::PersistentVolumeClaim,
+        ] {
+            let mut labels = names::selector(self.name);
+            if kind == Kind::Pod {
+                labels = format!("{labels},{} in (server,client,client-agent)", names::ROLE);
+            }
+            let params = ListParams::default().labels(&labels);
+            let found = or_refusal(self.dynamic(kind).list_metadata(&params).await)?;
+            all.extend(
+                found
+                    .into_iter()
+                    .flatten()
+                    .map(|found| (kind, found.metadata)),
+            );
+        }
+        Ok(all)
+    }
+}

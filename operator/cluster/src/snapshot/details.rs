@@ -1,0 +1,90 @@
+//! The part of a snapshot that is only read when the plan [needs](crate::plan::Needs) it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use agent_client::api::keyring::Keyring;
+use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use serde_json::Value;
+
+use crate::agents::Target;
+use crate::objects::Kind;
+use operator_api::crd::ConsulRestore;
+use operator_kube::requests::Refused;
+use operator_plan::security::federation::Records;
+use operator_plan::security::token_rotation::KnownToken;
+
+/// Objects and answers that only some plans need. A field has its default value if it was not read.
+#[derive(Default)]
+pub(crate) struct Details {
+    pub support: Option<LiveSupport>,
+    pub ca_bundles: Option<Result<LiveBundles, Refused>>,
+    /// The metadata of every object that gets `spec.commonMetadata`.
+    pub metadata: Option<Vec<(Kind, ObjectMeta)>>,
+    /// Claims that were looked up by name, because they may lack the cluster's labels. `None` if the claim does not exist.
+    pub claims: BTreeMap<String, Option<PersistentVolumeClaim>>,
+    /// An object with the name of the servers' StatefulSet, whoever owns it.
+    pub named_set: Option<ObjectMeta>,
+    /// The ConsulRestore for `spec.restoreFrom`, or why it cannot be read.
+    pub restore: Option<Result<Option<ConsulRestore>, String>>,
+    /// Whether Kubernetes enforces `spec.deletionProtection`.
+    pub is_protection_enforced: Option<bool>,
+    pub security: Option<SecurityAnswers>,
+    /// The current and former management tokens that exist.
+    pub management_tokens: Option<Vec<KnownToken>>,
+    /// The node agents that run with outdated reloadable settings, or why that is unknown.
+    pub outdated_node_agents: Option<Result<Vec<Target>, String>>,
+}
+
+/// The existing supporting objects by kind and name. If the operator may not read a kind, the entry holds the API server's error.
+pub(crate) type LiveSupport = BTreeMap<Kind, Result<BTreeMap<String, LiveObject>, Refused>>;
+
+/// An existing supporting object.
+pub(crate) struct LiveObject {
+    pub metadata: ObjectMeta,
+    pub value: Value,
+}
+
+/// The ConfigMaps with the CA certificates.
+pub(crate) struct LiveBundles {
+    /// The existing ConfigMaps by namespace.
+    pub maps: BTreeMap<String, ConfigMap>,
+    /// The namespaces that should have the ConfigMap. If Namespaces cannot be listed, these are the namespaces that have it.
+    pub namespaces: BTreeSet<String>,
+    /// Why Namespaces cannot be listed.
+    pub list_refusal: Option<Refused>,
+}
+
+/// What the agents report about their tokens and keys. Anything that could not be read counts as unknown.
+#[derive(Default)]
+pub(crate) struct SecurityAnswers {
+    /// The state of the tokens for agents and for DNS, in this order.
+    pub tokens: [TokenState; 2],
+    pub node_agents: DaemonAnswers,
+    pub records: Option<Records>,
+    /// ID of the ACL policy with this datacenter's federation record.
+    pub record_id: Option<String>,
+    pub keyring: Option<Vec<Keyring>>,
+}
+
+/// How much of a token and its ACL policy the leader confirms.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum TokenState {
+    #[default]
+    Missing,
+    OnlyPolicy,
+    Known,
+}
+
+/// The certificates of the DaemonSet's agents. There may be thousands, so they are only queried during a security change.
+#[derive(Default)]
+pub(crate) struct DaemonAnswers {
+    /// Node names of all scheduled pods.
+    pub nodes: Vec<String>,
+    /// The agents that responded, with the digest of their certificates.
+    pub responding: Vec<(Target, String)>,
+    /// The pods whose certificate has expired.
+    pub expired: Vec<ObjectMeta>,
+    /// The pods that did not respond, or the DaemonSet itself if its pods are unknown or being replaced.
+    pub unknown: Vec<String>,
+}
