@@ -589,6 +589,7 @@ fn observed() -> impl Strategy<Value = Observed> {
             resize_refused: false,
             transfer_refused: false,
             expired: Vec::new(),
+            deleted_claims: Default::default(),
             lost_nodes: Default::default(),
             foreign_volumes: None,
             safety_snapshot: None,

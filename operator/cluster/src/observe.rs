@@ -30,8 +30,8 @@ use external_access::Balancers;
 use operator_api::crd::{ConsulCluster, ConsulClusterSpec, ConsulClusterStatus, Copied, condition};
 use operator_kube::requests::last_told;
 use operator_plan::observe::{
-    Addresses, Agent, Answers, BootstrapState, Crash, Observed, Process, RaftData, RolloutInput,
-    Running, Start,
+    Addresses, Agent, Answers, BootstrapState, Crash, DeletedClaim, Observed, Process, RaftData,
+    RolloutInput, Running, Start,
 };
 use operator_plan::plan::{Desired, Mode, after_refusal};
 use operator_plan::security::Evidence;
@@ -151,6 +151,7 @@ pub(crate) fn observe(snapshot: &Snapshot) -> Result<Observation, Error> {
         } else {
             Vec::new()
         },
+        deleted_claims: deleted_claims(snapshot, &desired),
         lost_nodes: lost_nodes::observe(snapshot, &desired),
         federation: federation::observe(snapshot),
         rollout: RolloutInput {
@@ -268,6 +269,22 @@ fn servers(
         }
     }
     servers
+}
+
+/// The servers' claims that are being deleted, by node name.
+fn deleted_claims(snapshot: &Snapshot, desired: &Desired) -> BTreeMap<String, DeletedClaim> {
+    // An ephemeral server does not use a claim that an earlier resource has left.
+    if desired.is_ephemeral {
+        return BTreeMap::new();
+    }
+
+    let slots = desired.server_slots.iter().enumerate();
+    slots
+        .filter_map(|(ordinal, slot)| {
+            let claim = snapshot.objects.claim(&snapshot.name, ordinal)?;
+            Some((slot.name.clone(), DeletedClaim::of(claim)?))
+        })
+        .collect()
 }
 
 /// Whether an ephemeral server obeys its `-bootstrap` argument. Once the cluster ID is recorded, only the server's gossip tag

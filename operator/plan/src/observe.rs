@@ -3,6 +3,7 @@
 
 mod addresses;
 mod answers;
+mod deleted_claim;
 mod federation;
 mod lost_node;
 mod not_ready;
@@ -20,6 +21,7 @@ use crate::plan::rollout::{Role, Workload};
 pub use addresses::Addresses;
 pub use answers::live_settings;
 pub use answers::{Unreadable, answers, tls_files};
+pub use deleted_claim::DeletedClaim;
 pub use federation::{Datacenter, Federation, Replication};
 pub use lost_node::LostNode;
 pub use not_ready::NotReady;
@@ -77,6 +79,9 @@ pub struct Observed {
     /// valid certificate by restarting.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub expired: Vec<String>,
+    /// The volume claims that are being deleted, by the server's node name.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub deleted_claims: BTreeMap<String, DeletedClaim>,
     /// The lost nodes of servers, by the server's node name. Only observed if the spec allows to replace such servers.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub lost_nodes: BTreeMap<String, LostNode>,
