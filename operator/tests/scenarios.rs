@@ -2,12 +2,13 @@
 
 #![allow(clippy::unwrap_used)]
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use operator::crd;
 use operator::driver::local::address::{BASE, address};
 use operator::observe::Observed;
-use operator::plan::{Desired, Refusal, Step, after_refusal, plan};
+use operator::plan::{Desired, Plan, Refusal, Step, after_refusal, plan};
 use serde::Deserialize;
 use serde_yaml::with::singleton_map_recursive;
 
@@ -26,6 +27,9 @@ struct Scenario {
     expect: serde_yaml::Value,
     /// Expected part of the step's text.
     says: String,
+    /// Expected part of the reason why a stage does not act, by the stage's name.
+    #[serde(default)]
+    skipped: BTreeMap<String, String>,
 }
 
 fn files() -> Vec<PathBuf> {
@@ -75,6 +79,19 @@ fn every_scenario_gets_the_step_it_expects() {
                 "{file}: {}\n  expected {expect:?}\n       got {step:?}\n      says {step}",
                 scenario.fact
             ));
+        }
+
+        let mut reasons = BTreeMap::new();
+        Plan::traced(&desired, &observed, &mut |skipped| {
+            reasons.insert(skipped.stage, skipped.reason);
+        });
+        for (stage, expected) in &scenario.skipped {
+            let reason = reasons.get(stage.as_str());
+            if !reason.is_some_and(|reason| reason.contains(expected)) {
+                wrong.push(format!(
+                    "{file}: {stage}: expected {expected:?}, got {reason:?}"
+                ));
+            }
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));

@@ -30,6 +30,7 @@ mod reload;
 pub mod rollout;
 pub mod safety;
 mod safety_snapshot;
+mod stage;
 mod step;
 mod text;
 mod upkeep;
@@ -48,6 +49,8 @@ use healthy::Healthy;
 pub use overdue::{Outcome, Progress, Report};
 pub use refusal::{Refusal, RefusedObjects, STEPS_PER_OBSERVATION_MAX, after_refusal};
 use rollout::{Role, Rollouts, check};
+pub use stage::Skipped;
+use stage::{Choice, Decision, first_step};
 pub use step::{KeepReason, Launch, QuorumRecovery, RecoveryOffer, Stall, Step, Waiting};
 pub use text::explain;
 pub use upkeep::{Scope, Task, Upkeep};
@@ -70,6 +73,15 @@ pub struct Plan {
 impl Plan {
     /// Advances the rollouts, and chooses the next step. The same input always gives the same plan.
     pub fn new(desired: &Desired, observed: &Observed) -> Plan {
+        Plan::traced(desired, observed, &mut |_| {})
+    }
+
+    /// Like [`Plan::new`], and tells `on_skip` in order why each earlier stage did not act.
+    pub fn traced(
+        desired: &Desired,
+        observed: &Observed,
+        on_skip: &mut dyn FnMut(Skipped),
+    ) -> Plan {
         let rollouts = Rollouts::advance(&ClusterState::new(desired, observed));
 
         let cannot_start_clients = observed.clients_refused
@@ -83,9 +95,9 @@ impl Plan {
                 clients: BTreeMap::new(),
                 ..observed.clone()
             };
-            choose_step(&desired, &observed, &rollouts)
+            choose_step(&desired, &observed, &rollouts, on_skip)
         } else {
-            choose_step(desired, observed, &rollouts)
+            choose_step(desired, observed, &rollouts, on_skip)
         };
         Plan { rollouts, step }
     }
@@ -96,9 +108,13 @@ pub fn plan(desired: &Desired, observed: &Observed) -> Step {
     Plan::new(desired, observed).step
 }
 
-/// Returns the step of the first stage that has one, so the order of the stages is their priority. The cluster's identity is
-/// established first, then it is repaired, and then unrepairable problems are reported. Only a healthy cluster is changed.
-fn choose_step(desired: &Desired, observed: &Observed, rollouts: &Rollouts) -> Step {
+/// Chooses the step by the stages, and lets the [`OVERRIDES`] replace it.
+fn choose_step(
+    desired: &Desired,
+    observed: &Observed,
+    rollouts: &Rollouts,
+    on_skip: &mut dyn FnMut(Skipped),
+) -> Step {
     if desired.paused {
         return Step::Wait(Waiting::Paused);
     }
@@ -108,94 +124,146 @@ fn choose_step(desired: &Desired, observed: &Observed, rollouts: &Rollouts) -> S
         rollouts,
         ..ClusterState::new(&desired, observed)
     };
-    let step = form(&state)
-        .or_else(|| repair(&state))
-        // The wait for a lost node can come first: it only occurs while the other servers are healthy, so it hides no other
-        // problem.
-        .or_else(|| lost_server::next(&state))
-        .or_else(|| heal::report_unrepairable(&state))
-        .unwrap_or_else(|| match Healthy::prove(&state) {
-            Ok(healthy) => change(&healthy)
-                .or_else(|| report(&healthy))
-                .unwrap_or(Step::Steady),
-            Err(waiting) => Step::Wait(waiting),
-        });
-    let step = ephemeral::keep_pod(&state, &step).unwrap_or(step);
-    let step = external_access::wait_for_address(&step, observed).unwrap_or(step);
-    let step = reload::instead_of_waiting(&state, step);
+    let Choice { stage, mut step } = run_stages(&state, on_skip);
+    for &(reason, replace) in OVERRIDES {
+        if let Some(replacement) = replace(&state, &step) {
+            on_skip(Skipped { stage, reason });
+            step = replacement;
+        }
+    }
     evidence::wait_without_evidence(step, observed)
 }
 
-/// Establishes which cluster this is, or forms it.
-fn form(state: &ClusterState<'_>) -> Option<Step> {
-    // These two stages come first because they must prevent any server from starting.
-    hibernation::stay_hibernated(state)
-        .or_else(|| foreign_volumes::await_confirmation(state))
-        .or_else(|| bootstrap::start_first_server(state))
-        // Record the cluster ID before a second server is started and gets data.
-        .or_else(|| bootstrap::record_cluster_id(state))
-        // A secondary datacenter can only read its Raft configuration once the primary resolves the operator's token.
-        .or_else(|| federation::connect(state))
-        .or_else(|| heal::await_raft_configuration(state))
+/// Returns the step of the first stage that has one, so the order of the stages is their priority. The cluster's identity is
+/// established first, then it is repaired, and then unrepairable problems are reported. Only a healthy cluster is changed.
+fn run_stages(state: &ClusterState<'_>, on_skip: &mut dyn FnMut(Skipped)) -> Choice {
+    for phase in [FORM, REPAIR, UNREPAIRED] {
+        if let Some(choice) = first_step(phase, state, on_skip) {
+            return choice;
+        }
+    }
+
+    let stage = "wait for a healthy cluster";
+    let healthy = match Healthy::prove(state) {
+        Ok(healthy) => healthy,
+        Err(waiting) => {
+            return Choice {
+                stage,
+                step: Step::Wait(waiting),
+            };
+        }
+    };
+    let reason = "every running server of the spec is a caught-up voter";
+    on_skip(Skipped { stage, reason });
+
+    first_step(CHANGE, &healthy, on_skip)
+        .or_else(|| first_step(REPORT, state, on_skip))
+        .unwrap_or(Choice {
+            stage: "stay steady",
+            step: Step::Steady,
+        })
 }
+
+/// The name of a stage, as `operator plan` prints it, and its function.
+type Stage = (&'static str, fn(&ClusterState<'_>) -> Decision);
+
+/// A [`Stage`] that only runs in a healthy cluster.
+type HealthyStage = (&'static str, fn(&Healthy<'_>) -> Decision);
+
+/// Why a chosen step is not taken, and the function that returns its replacement.
+type Override = (&'static str, fn(&ClusterState<'_>, &Step) -> Option<Step>);
+
+/// Establishes which cluster this is, or forms it.
+#[rustfmt::skip]
+const FORM: &[Stage] = &[
+    // These two stages come first because they must prevent any server from starting.
+    ("stay hibernated", hibernation::stay_hibernated),
+    ("confirm foreign volumes", foreign_volumes::await_confirmation),
+    ("start the first server", bootstrap::start_first_server),
+    // Record the cluster ID before a second server is started and gets data.
+    ("record the cluster ID", bootstrap::record_cluster_id),
+    // A secondary datacenter can only read its Raft configuration once the primary resolves the operator's token.
+    ("connect to the primary", federation::connect),
+    ("wait for the Raft configuration", heal::await_raft_configuration),
+];
 
 /// Brings agents into the cluster. Stops only servers that are down, unreachable or have the wrong data.
-fn repair(state: &ClusterState<'_>) -> Option<Step> {
+#[rustfmt::skip]
+const REPAIR: &[Stage] = &[
     // Move damaged data aside first, so that its server is not restarted with that data.
-    recovery::move_aside(state)
-        // Starts come before restarts, because they can only strengthen the quorum.
-        .or_else(|| heal::restart_dead(state))
-        .or_else(|| bootstrap::start_other_servers(state))
-        // Replace a lost server before starting any check, because the check's pod may be waiting for the lost node.
-        .or_else(|| lost_server::replace(state))
-        .or_else(|| check::start(state))
-        .or_else(|| rollout::report::start_rollback_check(state))
-        .or_else(|| heal::restart_expired(state))
-        .or_else(|| external_access::readdress(state))
-        // The next four repairs precede the join, which would fail forever with wrong data, a stale peer or a bad revision.
-        .or_else(|| heal::repair_second_bootstrap(state))
-        .or_else(|| heal::remove_stale_peer(state))
-        .or_else(|| reconfigure::replace_abandoned(state))
-        .or_else(|| reload::roll_back(state))
-        .or_else(|| heal::join(state))
-        .or_else(|| clients::start_and_join(state))
-        // End the hibernation first, because no server gets a new template while the hibernation record exists.
-        .or_else(|| hibernation::end(state))
-        .or_else(|| reconfigure::replace_stuck(state))
-}
+    ("move data aside", recovery::move_aside),
+    // Starts come before restarts, because they can only strengthen the quorum.
+    ("restart a dead server", heal::restart_dead),
+    ("start the other servers", bootstrap::start_other_servers),
+    // Replace a lost server before starting any check, because the check's pod may be waiting for the lost node.
+    ("replace a lost server", lost_server::replace),
+    ("check the spec", check::start),
+    ("check a rollback", rollout::report::start_rollback_check),
+    ("renew an expired certificate", heal::restart_expired),
+    ("give a server a new address", external_access::readdress),
+    // The next four repairs precede the join, which would fail forever with wrong data, a stale peer or a bad revision.
+    ("repair a second bootstrap", heal::repair_second_bootstrap),
+    ("remove a stale peer", heal::remove_stale_peer),
+    ("undo a reverted change", reconfigure::replace_abandoned),
+    ("roll back settings", reload::roll_back),
+    ("join a server", heal::join),
+    ("start and join clients", clients::start_and_join),
+    // End the hibernation first, because no server gets a new template while the hibernation record exists.
+    ("end the hibernation", hibernation::end),
+    ("replace a stuck server", reconfigure::replace_stuck),
+];
+
+/// Reports problems that no stage has repaired.
+#[rustfmt::skip]
+const UNREPAIRED: &[Stage] = &[
+    // The wait for a lost node can come first: it only occurs while the other servers are healthy, so it hides no other problem.
+    ("wait for a lost node", lost_server::next),
+    ("report an unrepairable problem", heal::report_unrepairable),
+];
 
 /// Makes a healthy cluster match the spec. Only these stages stop a server that works.
-fn change(healthy: &Healthy<'_>) -> Option<Step> {
+#[rustfmt::skip]
+const CHANGE: &[HealthyStage] = &[
     // Remove `-bootstrap` first, because it could form a second cluster. Then scale up: more voters make later stops safer.
-    bootstrap::restart_first_server(healthy)
-        .or_else(|| reconfigure::scale_up(healthy))
-        // Do not stop a server while the quorum would depend on a server that is still on trial.
-        .or_else(|| rollout::report::await_verdict(healthy, Role::Servers))
-        .or_else(|| safety_snapshot::take(healthy))
-        // Scale down before updating, so that surplus servers are not restarted needlessly.
-        .or_else(|| reconfigure::scale_down(healthy))
-        .or_else(|| bootstrap::await_tag_removal(healthy))
-        .or_else(|| check::before_hibernation(healthy))
-        // Try an in-place resize first, because it avoids a restart.
-        .or_else(|| reconfigure::resize(healthy))
-        .or_else(|| reconfigure::roll(healthy))
-        // Hibernate after the servers' rollout, so that the servers resume with a revision that they have already run. Do not
-        // wait for the clients' rollout, because the clients are about to be stopped.
-        .or_else(|| hibernation::begin(healthy))
-        .or_else(|| clients::roll(healthy))
-        .or_else(|| reconfigure::set_min_quorum(healthy))
-        // Reload last, because agents that an earlier stage restarts load all settings anyway.
-        .or_else(|| reload::reload(healthy))
-}
+    ("remove -bootstrap", bootstrap::restart_first_server),
+    ("scale up", reconfigure::scale_up),
+    // Do not stop a server while the quorum would depend on a server that is still on trial.
+    ("wait for a server's trial", |healthy| rollout::report::await_verdict(healthy, Role::Servers)),
+    ("take a safety snapshot", safety_snapshot::take),
+    // Scale down before updating, so that surplus servers are not restarted needlessly.
+    ("scale down", reconfigure::scale_down),
+    ("wait for the bootstrap tag to go", |healthy| bootstrap::await_tag_removal(healthy)),
+    ("check before hibernating", |healthy| check::before_hibernation(healthy)),
+    // Try an in-place resize first, because it avoids a restart.
+    ("resize a server", reconfigure::resize),
+    ("update a server", reconfigure::roll),
+    // Hibernate after the servers' rollout, so that the servers resume with a revision that they have already run. Do not
+    // wait for the clients' rollout, because the clients are about to be stopped.
+    ("hibernate", hibernation::begin),
+    ("update a client", clients::roll),
+    ("set MinQuorum", reconfigure::set_min_quorum),
+    // Reload last, because agents that an earlier stage restarts load all settings anyway.
+    ("reload settings", |healthy| reload::reload(healthy)),
+];
 
 /// Reports anything that still keeps the cluster from being ready once the agents match the spec. Changes no agent.
-fn report(state: &ClusterState<'_>) -> Option<Step> {
+#[rustfmt::skip]
+const REPORT: &[Stage] = &[
     // Report the check before a failed rollout, because the check is about a newer spec.
-    check::result(state)
-        .or_else(|| rollout::report::unfinished(state))
-        .or_else(|| rollout::report::await_verdict(state, Role::NodeAgents))
-        .or_else(|| reconfigure::report_unknown_voter(state))
-        .or_else(|| recovery::report_unmoved(state))
-        .or_else(|| federation::verify(state))
-        .or_else(|| data_copy::copy(state))
-}
+    ("report the check", check::result),
+    ("report an unfinished change", rollout::report::unfinished),
+    ("wait for a node agent's trial", |state| rollout::report::await_verdict(state, Role::NodeAgents)),
+    ("report an unknown voter", reconfigure::report_unknown_voter),
+    ("report data that was not moved", recovery::report_unmoved),
+    ("verify the federation", federation::verify),
+    ("copy data", data_copy::copy),
+];
+
+/// Replaces the step of any stage. Each function sees the result of the previous one.
+#[rustfmt::skip]
+const OVERRIDES: &[Override] = &[
+    ("a new pod would lose the data of the ephemeral server", ephemeral::keep_pod),
+    ("a server has no external address yet", |state, step| external_access::wait_for_address(step, state.observed)),
+    // Last, because the overrides above may return a wait.
+    ("the step is a wait, and a reload is due meanwhile", reload::instead_of_waiting),
+];

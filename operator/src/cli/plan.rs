@@ -9,7 +9,7 @@ use serde_yaml::with::singleton_map_recursive;
 use operator_local::address::{BASE, check};
 use operator_local::desired_state;
 use operator_plan::observe::Observed;
-use operator_plan::plan::{explain, plan};
+use operator_plan::plan::{Plan, Skipped, Step, explain};
 
 /// Arguments of `operator plan`.
 #[derive(Debug, clap::Args)]
@@ -31,7 +31,7 @@ pub(super) struct Args {
 
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
 enum Output {
-    /// The step and its reason, as text
+    /// The step, its reason, and why each earlier stage did not act
     Text,
     /// The step with all its parameters
     Yaml,
@@ -49,11 +49,27 @@ pub(super) fn run(args: &Args) -> anyhow::Result<()> {
     for warning in operator_api::crd::warnings(&cluster.spec) {
         eprintln!("warning: {warning}");
     }
-    let step = plan(&desired, &observed);
+
+    let mut skipped = Vec::new();
+    let step = Plan::traced(&desired, &observed, &mut |stage| skipped.push(stage)).step;
     match args.output {
-        Output::Text => super::print(&format!("next: {step}\nwhy:  {}\n", explain(&step))),
+        Output::Text => super::print(&text(&step, &skipped)),
         Output::Yaml => super::print(&crate::yaml::without_tags(&step)?),
     }
+}
+
+fn text(step: &Step, skipped: &[Skipped]) -> String {
+    let mut lines = vec![format!("next: {step}"), format!("why:  {}", explain(step))];
+    if !skipped.is_empty() {
+        lines.push("\nearlier stages, and why they did not act:".to_owned());
+    }
+
+    let widths = skipped.iter().map(|skipped| skipped.stage.len());
+    let width = widths.max().unwrap_or_default();
+    for Skipped { stage, reason } in skipped {
+        lines.push(format!("  {stage:width$}  {reason}"));
+    }
+    lines.join("\n") + "\n"
 }
 
 fn read(path: &Path) -> anyhow::Result<Observed> {
@@ -71,4 +87,21 @@ fn read(path: &Path) -> anyhow::Result<Observed> {
         ));
     }
     Ok(observed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn text_lists_the_earlier_stages_after_the_step() {
+        let skipped = [("scale up", "first reason"), ("hibernate", "second reason")];
+        let skipped = skipped.map(|(stage, reason)| Skipped { stage, reason });
+        let text = text(&Step::Steady, &skipped);
+        assert!(text.starts_with("next: steady"), "{text}");
+        assert!(
+            text.ends_with("did not act:\n  scale up   first reason\n  hibernate  second reason\n"),
+            "{text}"
+        );
+    }
 }

@@ -5,3 +5,5 @@ observed:
 expect:
   wait: {address: no address yet}
 says: "no address yet"
+skipped:
+  start the first server: "no external address"

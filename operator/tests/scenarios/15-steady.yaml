@@ -61,3 +61,7 @@ observed:
         - {name: demo-server-2, voter: true}
 expect: steady
 says: "steady"
+skipped:
+  start the first server: "has the data"
+  scale up: "no server of the spec is stopped"
+  copy data: "is not set"

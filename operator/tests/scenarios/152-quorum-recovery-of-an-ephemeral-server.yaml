@@ -30,3 +30,5 @@ expect:
       step: "recover the quorum: demo-server-0 continues as the only voter, with its log up to 2-100"
       error: "the server is ephemeral, so a new pod would have none of the data; revert any change of the spec, or delete the ConsulCluster and create it again"
 says: "a new pod would have none of the data"
+skipped:
+  report an unrepairable problem: "would lose the data"

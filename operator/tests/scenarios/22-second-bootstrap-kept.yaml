@@ -61,3 +61,5 @@ expect:
   stalled:
     otherCluster: {server: demo-server-2, found: 00000000-0000-0000-0000-00000000000b, expected: 00000000-0000-0000-0000-00000000000a, kept: notAllowed}
 says: "moveAsideSecondBootstrap is false"
+skipped:
+  repair a second bootstrap: "moveAsideSecondBootstrap is false"

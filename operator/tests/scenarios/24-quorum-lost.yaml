@@ -42,3 +42,5 @@ expect:
   stalled:
     quorumLost: {voters: 3, alive: 1, needed: 2}
 says: "1 of 3 voters still have their data and 2 are needed"
+skipped:
+  remove a stale peer: "there is no leader"

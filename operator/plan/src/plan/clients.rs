@@ -6,24 +6,30 @@ use super::cluster_state::{ClusterState, startable};
 use super::healthy::Healthy;
 use super::reconfigure::paused;
 use super::rollout::{self, Role, State, Target, check};
+use super::stage::{Decision, NO_LEADER, Skip};
 use super::{Slot, Stall, Step, Waiting, reload};
 use crate::observe::Answers;
 use operator_api::crd::PauseBefore;
 
 /// Starts missing clients, joins them, and stops those that are no longer in the spec. Does nothing from the request to hibernate
 /// until the servers have resumed.
-pub(super) fn start_and_join(state: &ClusterState<'_>) -> Option<Step> {
+pub(super) fn start_and_join(state: &ClusterState<'_>) -> Decision {
     let hibernates = state.desired.hibernate || state.observed.hibernation.is_some();
-    if hibernates || !state.bootstrapped() {
-        return None;
+    if hibernates {
+        return Err(Skip("the cluster is hibernating or resuming"));
+    }
+    let leader = state.leader.ok_or(NO_LEADER)?;
+    if !state.bootstrapped() {
+        return Err(Skip(
+            "the bootstrap is not complete, or a server has yet to rejoin",
+        ));
     }
 
-    let leader = state.leader?;
     let slots = &state.desired.client_slots;
     let gone = slots.iter().filter(|slot| startable(state.client(slot)));
     let launches: Vec<_> = gone.map(|slot| state.launch(slot, false)).collect();
     if !launches.is_empty() {
-        return Some(Step::StartClients(launches));
+        return Ok(Step::StartClients(launches));
     }
 
     let apart = |slot: &&Slot| {
@@ -40,11 +46,11 @@ pub(super) fn start_and_join(state: &ClusterState<'_>) -> Option<Step> {
         let answers = state.client(slot).answers.as_ref();
         if answers.is_some_and(|answers| is_of_other_cluster(answers, state.cluster)) {
             // A client cannot change clusters without leaving, so restart it.
-            return Some(Step::stop_client(slot));
+            return Ok(Step::stop_client(slot));
         }
         let to = leader.slot.name.clone();
         let address = leader.slot.address.clone();
-        return Some(Step::Join {
+        return Ok(Step::Join {
             agent: slot.name.clone(),
             to,
             address,
@@ -54,7 +60,8 @@ pub(super) fn start_and_join(state: &ClusterState<'_>) -> Option<Step> {
     let unwanted = state.observed.clients.iter().find(|(name, agent)| {
         agent.is(|running| !running.stopping) && !slots.iter().any(|slot| slot.name == **name)
     });
-    unwanted.map(|(name, _)| Step::StopClient {
+    let (name, _) = unwanted.ok_or(Skip("no client has to be started, joined or removed"))?;
+    Ok(Step::StopClient {
         client: name.clone(),
     })
 }
@@ -72,9 +79,9 @@ fn is_of_other_cluster(answers: &Answers, cluster: Option<Uuid>) -> bool {
 
 /// Waits until every client is a member, then restarts the outdated clients one at a time. Outdated clients that fail to start
 /// are restarted first, because the current configuration may fix them.
-pub(super) fn roll(state: &Healthy<'_>) -> Option<Step> {
-    if let Some(wait) = rollout::report::await_verdict(state, Role::Clients) {
-        return Some(wait);
+pub(super) fn roll(state: &Healthy<'_>) -> Decision {
+    if let Ok(wait) = rollout::report::await_verdict(state, Role::Clients) {
+        return Ok(wait);
     }
 
     let slots = &state.desired.client_slots;
@@ -88,12 +95,14 @@ pub(super) fn roll(state: &Healthy<'_>) -> Option<Step> {
             && !state.stopping(agent, slot)
     };
     if let Some(slot) = outdated.iter().find(is_broken) {
-        return Some(Step::stop_client(slot));
+        return Ok(Step::stop_client(slot));
     }
 
     // Do not wait if the rollout is stuck, because the client on which the change failed may never respond.
     if let State::Stuck { .. } = state.rollouts.state(Role::Clients) {
-        return None;
+        return Err(Skip(
+            "the change failed on a client and cannot be rolled back",
+        ));
     }
 
     // Look for broken clients first, so that a client that is merely waiting does not hide them.
@@ -109,22 +118,22 @@ pub(super) fn roll(state: &Healthy<'_>) -> Option<Step> {
             };
             // Before reporting the stall, reload the other agents, and report a pending check, because the checked change may fix
             // the client.
-            let step = reload::reload(state).or_else(|| check::result(state));
-            return Some(step.unwrap_or(Step::Stalled(stall)));
+            let step = reload::reload(state).or_else(|_| check::result(state));
+            return Ok(step.unwrap_or(Step::Stalled(stall)));
         }
     }
 
     for slot in slots {
         let agent = state.client(slot);
         if let Some(step) = super::heal::start_fails(agent, slot) {
-            return Some(step);
+            return Ok(step);
         }
         if state.stopping(agent, slot) {
-            return Some(Step::Wait(Waiting::Exit(slot.name.clone())));
+            return Ok(Step::Wait(Waiting::Exit(slot.name.clone())));
         }
         if agent.answers.is_none() {
             let client = slot.name.clone();
-            return Some(Step::Wait(match agent.stuck() {
+            return Ok(Step::Wait(match agent.stuck() {
                 Some(error) => Waiting::Start {
                     client,
                     error: error.to_owned(),
@@ -133,17 +142,19 @@ pub(super) fn roll(state: &Healthy<'_>) -> Option<Step> {
             }));
         }
         if !leader.answers.sees_alive(&slot.name) {
-            return Some(Step::Wait(Waiting::Member(slot.name.clone())));
+            return Ok(Step::Wait(Waiting::Member(slot.name.clone())));
         }
     }
 
-    let slot = outdated.first()?;
+    let slot = outdated
+        .first()
+        .ok_or(Skip("no client differs from its target"))?;
     let next = Step::stop_client(slot);
     if state.rollouts.target(Role::Clients, &slot.name) == Target::Good {
-        return Some(next);
+        return Ok(next);
     }
     if !state.rollouts.are_servers_updated() {
-        return None;
+        return Err(Skip("the clients wait until the servers are updated"));
     }
-    Some(paused(state, PauseBefore::Updating).unwrap_or(next))
+    Ok(paused(state, PauseBefore::Updating).unwrap_or(next))
 }

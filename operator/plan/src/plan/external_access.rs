@@ -4,16 +4,17 @@ use super::cluster_state::ClusterState;
 use super::reconfigure::outdated;
 use super::rollout::{Role, Target};
 use super::safety::{StopMode, may_stop};
+use super::stage::{Decision, Skip};
 use super::{Slot, Step, Waiting};
 use crate::observe::{BootstrapState, Observed, SILENCE_MAX};
 use operator_api::crd::PauseBefore;
 
 /// Replaces a server that is unreachable at its advertised address and would get a new address on restart. Such a server responds
 /// to the operator but never catches up, so the rolling update would wait for it forever.
-pub(super) fn readdress(state: &ClusterState<'_>) -> Option<Step> {
+pub(super) fn readdress(state: &ClusterState<'_>) -> Decision {
     let addresses = &state.observed.addresses;
     if addresses.missing.is_some() {
-        return None;
+        return Err(Skip("a server has no external address yet"));
     }
 
     let is_down = |slot: &Slot| {
@@ -22,15 +23,17 @@ pub(super) fn readdress(state: &ClusterState<'_>) -> Option<Step> {
         agent.running().is_some() && (starts || state.stopping(agent, slot))
     };
     if state.slots().iter().any(is_down) {
-        return None;
+        return Err(Skip("a server is starting or stopping"));
     }
 
     if let Some(first) = state.flagged().filter(|slot| is_lost(state, slot)) {
         // The other servers cannot catch up with the first server, so it restarts without leaving the cluster. That is safe
         // because its data already records that the cluster is formed.
         let server = first.name.clone();
-        let is_recorded = matches!(state.observed.bootstrap, BootstrapState::Done(_));
-        return is_recorded.then_some(Step::RestartFirstWithoutBootstrap {
+        if !matches!(state.observed.bootstrap, BootstrapState::Done(_)) {
+            return Err(Skip("the cluster ID is not recorded yet"));
+        }
+        return Ok(Step::RestartFirstWithoutBootstrap {
             server,
             leave: false,
         });
@@ -56,8 +59,12 @@ pub(super) fn readdress(state: &ClusterState<'_>) -> Option<Step> {
     // Include surplus servers that a scale-down has not removed yet, because they still vote.
     let slot = state.slots().iter().find(is_due);
     let slot = slot.or_else(|| unreachable(state));
-    let slot = slot.or_else(|| leader_of_scale_down(state))?;
-    (!is_paused).then(|| Step::replace_server(slot))
+    let slot = slot.or_else(|| leader_of_scale_down(state));
+    let slot = slot.ok_or(Skip("no server is due for a new address"))?;
+    if is_paused {
+        return Err(Skip("updatePolicy.pauseBefore pauses updates"));
+    }
+    Ok(Step::replace_server(slot))
 }
 
 /// Whether a server responds to the operator but is no longer reachable at its advertised address. No quorum depends on such a

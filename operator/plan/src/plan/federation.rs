@@ -5,6 +5,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::cluster_state::ClusterState;
+use super::stage::{Decision, NO_LEADER, Skip};
 use super::{Stall, Step, Waiting};
 use crate::observe::Replication;
 
@@ -31,23 +32,29 @@ pub enum FederationCheck {
 
 /// Connects to the primary while the leader denies the operator's token. This stage precedes the wait for the token, because a
 /// secondary datacenter only accepts the token once it replicates ACLs.
-pub(super) fn connect(state: &ClusterState<'_>) -> Option<Step> {
-    state
-        .leader
-        .filter(|leader| !leader.answers.denied.is_empty())?;
-    connection(state)
+pub(super) fn connect(state: &ClusterState<'_>) -> Decision {
+    let leader = state.leader.ok_or(NO_LEADER)?;
+    if leader.answers.denied.is_empty() {
+        return Err(Skip("the leader does not deny the operator's token"));
+    }
+    connection(state).ok_or(Skip("no connection to a primary datacenter is missing"))
 }
 
 /// Verifies a new federation. This stage follows all stages that heal or change the servers, so it blocks only readiness.
 /// `upkeep` records the federation as verified once the planner gets past this stage.
-pub(super) fn verify(state: &ClusterState<'_>) -> Option<Step> {
+pub(super) fn verify(state: &ClusterState<'_>) -> Decision {
     let federation = &state.observed.federation;
     if let Some(stall) = locked_out(state) {
-        return Some(stall);
+        return Ok(stall);
     }
-    if state.desired.secondary_of.is_none() || federation.verified || state.leader.is_none() {
-        return None;
+    if state.desired.secondary_of.is_none() {
+        return Err(Skip("this is not a secondary datacenter"));
     }
+    if federation.verified {
+        return Err(Skip("the federation is already verified"));
+    }
+    state.leader.ok_or(NO_LEADER)?;
+
     let own = federation.alive(&state.desired.datacenter);
     let is_member = |name: &String| own.is_some_and(|own| own.servers.contains(name));
     let mut servers = state.wanted().map(|slot| &slot.name);
@@ -64,6 +71,7 @@ pub(super) fn verify(state: &ClusterState<'_>) -> Option<Step> {
                 None
             }
         })
+        .ok_or(Skip("all checks of the federation pass"))
 }
 
 /// Waits for gossip with the primary, then for requests to it, then for ACL replication from it.

@@ -6,12 +6,14 @@
 //! elsewhere.
 
 use super::cluster_state::ClusterState;
+use super::stage::{Decision, Skip};
 use super::{Stall, Step, hash};
 use crate::observe::Agent;
 
 /// Clones or moves the volumes if the spec confirms it. Until then, stops all agents and reports both options.
-pub(super) fn await_confirmation(state: &ClusterState<'_>) -> Option<Step> {
-    let found = state.observed.foreign_volumes.as_ref()?;
+pub(super) fn await_confirmation(state: &ClusterState<'_>) -> Decision {
+    let found = state.observed.foreign_volumes.as_ref();
+    let found = found.ok_or(Skip("the volumes do not belong to another ConsulCluster"))?;
     let from = found.owner.clone();
     let hash = hash(&format!("{from} {}", found.here));
     let clone_code = format!("clone-{hash}");
@@ -29,13 +31,13 @@ pub(super) fn await_confirmation(state: &ClusterState<'_>) -> Option<Step> {
     };
 
     if wanted.token.as_ref() == Some(&move_code) {
-        return Some(Step::MoveVolumes { from });
+        return Ok(Step::MoveVolumes { from });
     }
     if let Some(voter) = voter
         && wanted.token.as_ref() == Some(&clone_code)
     {
         let voter = voter.clone();
-        return Some(Step::CloneVolumes { from, voter });
+        return Ok(Step::CloneVolumes { from, voter });
     }
 
     let runs = |agent: &Agent| agent.is(|running| !running.stopping);
@@ -44,9 +46,9 @@ pub(super) fn await_confirmation(state: &ClusterState<'_>) -> Option<Step> {
     // Do not stop servers that refuse to start with the foreign data. They send no traffic, and their pods are the only evidence
     // of the problem.
     if !found.refused && agents.any(runs) {
-        return Some(Step::StopCopies { from });
+        return Ok(Step::StopCopies { from });
     }
-    Some(Step::Stalled(Stall::ForeignVolumes {
+    Ok(Step::Stalled(Stall::ForeignVolumes {
         from,
         voter: voter.cloned(),
         clone_code,

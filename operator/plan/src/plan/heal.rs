@@ -3,13 +3,16 @@
 use super::cluster_state::{ClusterState, startable};
 use super::reconfigure::{outdated, report_abandoned};
 use super::rollout::{check, report};
+use super::stage::{Decision, NO_LEADER, Skip};
 use super::step::KeepReason;
 use super::{Slot, Stall, Step};
 use crate::observe::{Agent, Process, RaftData, SILENCE_MAX};
 
 /// Waits while the leader does not return its Raft configuration, so that an unreadable configuration is not taken for empty.
-pub(super) fn await_raft_configuration(state: &ClusterState<'_>) -> Option<Step> {
-    state.unknown_voters().map(Step::Wait)
+pub(super) fn await_raft_configuration(state: &ClusterState<'_>) -> Decision {
+    state.leader.ok_or(NO_LEADER)?;
+    let wait = state.unknown_voters().map(Step::Wait);
+    wait.ok_or(Skip("the leader has returned its Raft configuration"))
 }
 
 /// Restarts a server of the cluster whose process is gone, without `-bootstrap`.
@@ -17,7 +20,7 @@ pub(super) fn await_raft_configuration(state: &ClusterState<'_>) -> Option<Step>
 /// If there is a leader, its configuration says which servers belong to the cluster. Otherwise every server with data may be
 /// needed for a quorum, including a voter that is no longer in the spec. Such a voter is also restarted if the leader lacks the
 /// quorum to remove it.
-pub(super) fn restart_dead(state: &ClusterState<'_>) -> Option<Step> {
+pub(super) fn restart_dead(state: &ClusterState<'_>) -> Decision {
     let is_stopped = |slot: &&Slot| state.votes(slot) && state.server(slot).running().is_none();
     let stopped = state.slots().iter().filter(is_stopped).count();
     let lacks_quorum = stopped * 2 >= state.voters();
@@ -32,13 +35,22 @@ pub(super) fn restart_dead(state: &ClusterState<'_>) -> Option<Step> {
         };
         belongs && startable(agent)
     };
-    let slot = state.slots().iter().find(gone)?;
-    Some(Step::RestartDead(state.launch(slot, true)))
+    let slot = state.slots().iter().find(gone);
+    let slot = slot.ok_or(Skip(
+        "no member of the cluster is stopped and can be started",
+    ))?;
+    Ok(Step::RestartDead(state.launch(slot, true)))
 }
 
 /// Restarts agents whose certificate has expired. Servers are restarted one at a time. A reload is impossible, because it has to
 /// be requested over TLS. The quorum check is skipped, because such a server accepts no new connections anyway.
-pub(super) fn restart_expired(state: &ClusterState<'_>) -> Option<Step> {
+pub(super) fn restart_expired(state: &ClusterState<'_>) -> Decision {
+    if state.observed.expired.is_empty() {
+        return Err(Skip(
+            "no agent has an expired certificate that a restart would renew",
+        ));
+    }
+
     let has_expired = |slot: &&Slot| state.observed.expired.contains(&slot.name);
     let restarts = |slot: &Slot| {
         let agent = state.server(slot);
@@ -49,27 +61,37 @@ pub(super) fn restart_expired(state: &ClusterState<'_>) -> Option<Step> {
         })
     };
     if state.slots().iter().any(restarts) {
-        return None;
+        return Err(Skip("a server is starting or stopping"));
     }
     if let Some(slot) = state.slots().iter().find(has_expired) {
-        return Some(Step::replace_server(slot));
+        return Ok(Step::replace_server(slot));
     }
     let mut clients = state.desired.client_slots.iter().filter(has_expired);
-    let slot = clients.find(|slot| !state.stopping(state.client(slot), slot))?;
-    Some(Step::stop_client(slot))
+    let slot = clients.find(|slot| !state.stopping(state.client(slot), slot));
+    let slot = slot.ok_or(Skip(
+        "the agents with an expired certificate are stopping or not in the spec",
+    ))?;
+    Ok(Step::stop_client(slot))
 }
 
 /// Moves the data of an accidental second bootstrap server aside, so that it can join this cluster.
-pub(super) fn repair_second_bootstrap(state: &ClusterState<'_>) -> Option<Step> {
-    state.slots().iter().find_map(|slot| {
-        let cluster = state.foreign(slot)?;
-        kept(state, slot)
-            .is_none()
-            .then(|| Step::RepairSecondBootstrap {
-                server: slot.name.clone(),
-                cluster,
-            })
-    })
+pub(super) fn repair_second_bootstrap(state: &ClusterState<'_>) -> Decision {
+    let mut skip = Skip("no server belongs to another cluster");
+    for slot in state.slots() {
+        let Some(cluster) = state.foreign(slot) else {
+            continue;
+        };
+        skip = match kept(state, slot) {
+            Some(KeepReason::SeveralVoters) => Skip("the other cluster has several voters"),
+            Some(KeepReason::NotAllowed) => Skip("spec.recovery.moveAsideSecondBootstrap is false"),
+            Some(KeepReason::NoLeader) => NO_LEADER,
+            None => {
+                let server = slot.name.clone();
+                return Ok(Step::RepairSecondBootstrap { server, cluster });
+            }
+        };
+    }
+    Err(skip)
 }
 
 /// Why the data of a server of another cluster is not moved aside.
@@ -88,9 +110,9 @@ fn kept(state: &ClusterState<'_>, slot: &Slot) -> Option<KeepReason> {
 
 /// Removes the stale peer of a server that lost its data directory. The server is another node now;
 /// the old peer can never vote again and only counts against the quorum.
-pub(super) fn remove_stale_peer(state: &ClusterState<'_>) -> Option<Step> {
-    let leader = state.leader?;
-    state.slots().iter().find_map(|slot| {
+pub(super) fn remove_stale_peer(state: &ClusterState<'_>) -> Decision {
+    let leader = state.leader.ok_or(NO_LEADER)?;
+    let step = state.slots().iter().find_map(|slot| {
         let stale_peer = state.stale_peer(slot)?;
         let back = state.foreign(slot).is_none() && state.server(slot).running().is_some();
         back.then(|| Step::RemoveGhost {
@@ -98,22 +120,27 @@ pub(super) fn remove_stale_peer(state: &ClusterState<'_>) -> Option<Step> {
             id: stale_peer.node_id.clone(),
             leader: leader.slot.name.clone(),
         })
-    })
+    });
+    step.ok_or(Skip("no running server of this cluster has a stale peer"))
 }
 
 /// Step 3: joins every server that the leader does not see in gossip. Without a leader, the servers
 /// with data join each other, so that one can be elected. Servers of another cluster are never
 /// joined.
-pub(super) fn join(state: &ClusterState<'_>) -> Option<Step> {
+pub(super) fn join(state: &ClusterState<'_>) -> Decision {
     let stateful =
         |slot: &&Slot| state.server(slot).answers.is_some() && state.server(slot).has_state();
     let ours =
         |slot: &&Slot| state.foreign(slot).is_none() && !state.stopping(state.server(slot), slot);
     let anchor = match state.leader {
-        Some(leader) => leader.slot,
-        None => state.slots().iter().filter(stateful).find(ours)?,
+        Some(leader) => Some(leader.slot),
+        None => state.slots().iter().filter(stateful).find(ours),
     };
-    let seen = state.server(anchor).answers.as_ref()?;
+    let (anchor, seen) = anchor
+        .and_then(|slot| Some((slot, state.server(slot).answers.as_ref()?)))
+        .ok_or(Skip(
+            "no server with the data of this cluster can be joined",
+        ))?;
     let apart = |slot: &&Slot| {
         let agent = state.server(slot);
         let needed = state.desired.wanted().contains(slot) || state.votes(slot);
@@ -126,8 +153,9 @@ pub(super) fn join(state: &ClusterState<'_>) -> Option<Step> {
         let mutual = seen.sees_alive(&slot.name) && answers.sees_alive(&anchor.name);
         *slot != anchor && needed && ready && ours(slot) && !mutual
     };
-    let slot = state.slots().iter().find(apart)?;
-    Some(Step::Join {
+    let slot = state.slots().iter().find(apart);
+    let slot = slot.ok_or(Skip("no server that could join is missing from gossip"))?;
+    Ok(Step::Join {
         agent: slot.name.clone(),
         to: anchor.name.clone(),
         address: anchor.address.clone(),
@@ -136,7 +164,7 @@ pub(super) fn join(state: &ClusterState<'_>) -> Option<Step> {
 
 /// Problems that the operator cannot repair. Checked after everything that may heal and before
 /// everything that could weaken the cluster.
-pub(super) fn report_unrepairable(state: &ClusterState<'_>) -> Option<Step> {
+pub(super) fn report_unrepairable(state: &ClusterState<'_>) -> Decision {
     for slot in state.slots() {
         let agent = state.server(slot);
         if let (Some(found), Some(expected), Some(kept)) =
@@ -144,7 +172,7 @@ pub(super) fn report_unrepairable(state: &ClusterState<'_>) -> Option<Step> {
             && (kept != KeepReason::NoLeader || !may_have_leader(state))
         {
             let server = slot.name.clone();
-            return Some(Step::Stalled(Stall::OtherCluster {
+            return Ok(Step::Stalled(Stall::OtherCluster {
                 server,
                 found,
                 expected,
@@ -153,7 +181,7 @@ pub(super) fn report_unrepairable(state: &ClusterState<'_>) -> Option<Step> {
         }
         let wanted = state.desired.wanted().contains(slot);
         if wanted && let Some(step) = start_fails(agent, slot) {
-            return Some(step);
+            return Ok(step);
         }
     }
 
@@ -172,12 +200,13 @@ pub(super) fn report_unrepairable(state: &ClusterState<'_>) -> Option<Step> {
     let broken = state.wanted().filter(|slot| state.server(slot).is_broken());
     if let Some(step) = broken.chain(state.wanted()).find_map(stuck) {
         // Prefer the result of a pending check, because a new image in the spec may fix the server.
-        return Some(check::result(state).unwrap_or(step));
+        return Ok(check::result(state).unwrap_or(step));
     }
 
     quorum_lost(state)
         .or_else(|| report_abandoned(state))
         .or_else(|| node_lost(state))
+        .ok_or(Skip("no server is known to need manual repair"))
 }
 
 /// The stall for a server on an unreachable machine. The server is not replaced until the user confirms that the machine is off.

@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 
 use super::cluster_state::ClusterState;
 use super::healthy::Healthy;
+use super::stage::{Decision, Skip};
 use super::{Desired, Slot, Step, Waiting, reload};
 use crate::observe::{Agent, BootstrapState, Hibernation, Observed};
 
@@ -32,17 +33,23 @@ pub(super) fn as_before<'a>(desired: &'a Desired, observed: &Observed) -> Cow<'a
 
 /// Keeps a stopped or never started cluster stopped, and completes a stop that is in progress. Must precede every stage that
 /// starts or heals a server.
-pub(super) fn stay_hibernated(state: &ClusterState<'_>) -> Option<Step> {
+pub(super) fn stay_hibernated(state: &ClusterState<'_>) -> Decision {
     if !state.desired.hibernate {
-        return None;
+        return Err(Skip("spec.hibernate is not set"));
     }
     if let Some(step) = stop(state, state.desired.servers) {
-        return state.observed.hibernation.is_some().then_some(step);
+        if state.observed.hibernation.is_none() {
+            return Err(Skip("the hibernation has not begun"));
+        }
+        return Ok(step);
     }
     let has_data = state.servers().any(Agent::has_state);
     let formed = matches!(state.observed.bootstrap, BootstrapState::Done(_));
     // If the cluster has lost all its data, let the later stages report that as usual.
-    (has_data || !formed).then_some(Step::Hibernated { formed: has_data })
+    if formed && !has_data {
+        return Err(Skip("the cluster has lost all its data"));
+    }
+    Ok(Step::Hibernated { formed: has_data })
 }
 
 /// Stops a healthy cluster. No earlier stage had anything to do, so all servers are caught-up voters with the current
@@ -50,20 +57,24 @@ pub(super) fn stay_hibernated(state: &ClusterState<'_>) -> Option<Step> {
 ///
 /// Reloadable settings are applied first. A running server that rejects a setting keeps the old value, but no server would start
 /// with the new one.
-pub(super) fn begin(state: &Healthy<'_>) -> Option<Step> {
+pub(super) fn begin(state: &Healthy<'_>) -> Decision {
+    if !state.desired.hibernate {
+        return Err(Skip("spec.hibernate is not set"));
+    }
     // Report a failed change instead of hibernating, because the clients would resume with that change.
-    if !state.desired.hibernate || state.rollouts.failure().is_some() {
-        return None;
+    if state.rollouts.failure().is_some() {
+        return Err(Skip("a change has failed"));
     }
     if let Some(step) = reload::reload_server(state) {
-        return Some(step);
+        return Ok(step);
     }
     if let Some(backup) = &state.observed.backup {
-        return Some(Step::Wait(Waiting::Backup(backup.clone())));
+        return Ok(Step::Wait(Waiting::Backup(backup.clone())));
     }
     let runs = |slot: &Slot| state.server(slot).running().is_some();
-    let last = state.slots().iter().rposition(runs)?;
-    stop(state, last + 1)
+    let last = state.slots().iter().rposition(runs);
+    let step = last.and_then(|last| stop(state, last + 1));
+    step.ok_or(Skip("no server is running"))
 }
 
 /// Ends the hibernation once the servers have resumed, so that spec changes are rolled out again, one server at a time.
@@ -71,8 +82,9 @@ pub(super) fn begin(state: &Healthy<'_>) -> Option<Step> {
 /// A server that cannot start does not delay this if the others have a leader. Without a leader, the frozen configuration may be
 /// the cause, for example an image that no longer exists. The hibernation then ends if the spec was changed after the servers
 /// were started.
-pub(super) fn end(state: &ClusterState<'_>) -> Option<Step> {
-    let hibernation = state.observed.hibernation.as_ref()?;
+pub(super) fn end(state: &ClusterState<'_>) -> Decision {
+    let hibernation = state.observed.hibernation.as_ref();
+    let hibernation = hibernation.ok_or(Skip("the cluster is not resuming from a hibernation"))?;
     let stuck = |slot: &Slot| state.stuck(slot).is_some();
     // A server that is not running need not be waited for: an earlier stage would have started it if that were possible.
     let back = |slot: &Slot| {
@@ -84,7 +96,10 @@ pub(super) fn end(state: &ClusterState<'_>) -> Option<Step> {
         Some(_) => changed || wanted.iter().all(back),
         None => changed && wanted.iter().any(stuck),
     };
-    ends.then_some(Step::EndHibernation)
+    if !ends {
+        return Err(Skip("the servers have not all resumed yet"));
+    }
+    Ok(Step::EndHibernation)
 }
 
 /// Whether servers with an outdated configuration may be replaced now. False while they resume from a hibernation with their

@@ -4,27 +4,41 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp, Unit};
 
 use super::cluster_state::ClusterState;
 use super::safety::{StopMode, may_stop};
+use super::stage::{Decision, Skip};
 use super::{Slot, Stall, Step, Waiting};
 use crate::observe::LostNode;
 
 /// The step that replaces the lost server, if it is due.
-pub(super) fn replace(state: &ClusterState<'_>) -> Option<Step> {
-    next(state).filter(|step| matches!(step, Step::ReplaceLostServer { .. }))
+pub(super) fn replace(state: &ClusterState<'_>) -> Decision {
+    match next(state)? {
+        step @ Step::ReplaceLostServer { .. } => Ok(step),
+        _ => Err(Skip("the delay has not passed, or most nodes are lost")),
+    }
 }
 
-/// The step that replaces the lost server, or the wait that precedes it. None if the operator will not replace any server.
-pub(super) fn next(state: &ClusterState<'_>) -> Option<Step> {
-    let after_seconds = state.desired.recovery.replace_lost_server_after_seconds?;
-    let (slot, lost) = state.slots().iter().find_map(|slot| {
+/// The step that replaces the lost server, or the wait that precedes it.
+pub(super) fn next(state: &ClusterState<'_>) -> Decision {
+    let after_seconds = state.desired.recovery.replace_lost_server_after_seconds;
+    let after_seconds = after_seconds.ok_or(Skip(
+        "spec.recovery.replaceLostServerAfterSeconds is not set",
+    ))?;
+    if state.observed.lost_nodes.is_empty() {
+        return Err(Skip("no server is on a lost node"));
+    }
+
+    let found = state.slots().iter().find_map(|slot| {
         let lost = state.observed.lost_nodes.get(&slot.name)?;
         can_replace(state, slot).then_some((slot, lost))
-    })?;
+    });
+    let (slot, lost) = found.ok_or(Skip(
+        "the server may still be alive, or the other servers are not all healthy",
+    ))?;
 
     let server = slot.name.clone();
     let due_at = due_time(state, slot, lost, after_seconds);
     let time_left = due_at.duration_since(state.observed.now);
     if time_left > SignedDuration::ZERO {
-        return Some(Step::Wait(Waiting::Replacement {
+        return Ok(Step::Wait(Waiting::Replacement {
             server,
             node: lost.node.clone(),
             at: due_at,
@@ -33,9 +47,9 @@ pub(super) fn next(state: &ClusterState<'_>) -> Option<Step> {
     }
 
     if lost.are_most_nodes_lost {
-        return Some(Step::blocked(widespread_loss(server, lost)));
+        return Ok(Step::blocked(widespread_loss(server, lost)));
     }
-    Some(Step::ReplaceLostServer {
+    Ok(Step::ReplaceLostServer {
         server,
         node: lost.node.clone(),
         discarded_volume: lost.local_volume.clone(),

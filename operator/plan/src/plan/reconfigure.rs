@@ -6,6 +6,7 @@ use super::healthy::Healthy;
 use super::hibernation::takes_changes;
 use super::rollout::{Role, Target};
 use super::safety::{StopMode, Unsafe, may_stop};
+use super::stage::{Decision, Skip};
 use super::{Slot, Stall, Step, Waiting};
 use crate::observe::{Agent, Peer, RaftData, Resize, Running, SILENCE_MAX};
 use operator_api::crd::PauseBefore;
@@ -34,7 +35,7 @@ fn abandoned<'a>(state: &ClusterState<'a>) -> Option<&'a Slot> {
 
 /// Replaces a server that cannot start because of a reverted change. Also replaces the [`abandoned`] server, if the quorum allows
 /// it.
-pub(super) fn replace_abandoned(state: &ClusterState<'_>) -> Option<Step> {
+pub(super) fn replace_abandoned(state: &ClusterState<'_>) -> Decision {
     let is_down = |slot: &&Slot| {
         let agent = state.server(slot);
         let waits = |running: &Running| running.start.is_down() && !running.stopping;
@@ -43,12 +44,19 @@ pub(super) fn replace_abandoned(state: &ClusterState<'_>) -> Option<Step> {
     if let Some(slot) = state.slots().iter().rfind(is_down)
         && state.observed.hibernation.is_none()
     {
-        return Some(Step::replace_server(slot));
+        return Ok(Step::replace_server(slot));
     }
 
-    let slot = abandoned(state)?;
+    let slot = abandoned(state).ok_or(Skip(
+        "no server is due for a restart because of a reverted change",
+    ))?;
     let is_spared = state.flagged().is_none() && may_stop(state, slot, StopMode::Stop).is_ok();
-    is_spared.then(|| Step::replace_server(slot))
+    if !is_spared {
+        return Err(Skip(
+            "the server with the reverted change is not safe to stop",
+        ));
+    }
+    Ok(Step::replace_server(slot))
 }
 
 /// Reports the [`abandoned`] server if an election may need its vote. Without a quorum, safety rule 4 forbids stopping it, so an
@@ -70,10 +78,10 @@ pub(super) fn report_abandoned(state: &ClusterState<'_>) -> Option<Step> {
 
 /// Replaces a server that does not respond and has an outdated configuration, so that a bad change
 /// can be reverted. A server that does not come up at all is in no quorum, so this needs no leader.
-pub(super) fn replace_stuck(state: &ClusterState<'_>) -> Option<Step> {
+pub(super) fn replace_stuck(state: &ClusterState<'_>) -> Decision {
     let stuck = |slot: &&Slot| state.stuck(slot).is_some() && outdated(state, slot);
     if let Some(slot) = state.slots().iter().find(stuck) {
-        return Some(Step::replace_server(slot));
+        return Ok(Step::replace_server(slot));
     }
 
     let silent = |slot: &&Slot| {
@@ -81,7 +89,10 @@ pub(super) fn replace_stuck(state: &ClusterState<'_>) -> Option<Step> {
         let long = agent.is(|running| running.uptime() > SILENCE_MAX && !running.stopping);
         long && agent.answers.is_none() && agent.lost().is_none() && outdated(state, slot)
     };
-    let slot = state.wanted().find(silent)?;
+    let slot = state.wanted().find(silent);
+    let slot = slot.ok_or(Skip(
+        "no outdated server fails to start or has long been silent",
+    ))?;
 
     // Skip the quorum check for a single server. If a reverted change has made it unresponsive, no leader is known, so the check
     // would never pass.
@@ -90,22 +101,25 @@ pub(super) fn replace_stuck(state: &ClusterState<'_>) -> Option<Step> {
     let running = state.observed.servers.values().filter_map(Agent::running);
     let is_alone =
         state.desired.servers == 1 && running.count() == 1 && state.server(slot).has_state();
-    ((is_withdrawn && is_alone) || may_stop(state, slot, StopMode::Stop).is_ok())
-        .then(|| Step::replace_server(slot))
+    if (is_withdrawn && is_alone) || may_stop(state, slot, StopMode::Stop).is_ok() {
+        return Ok(Step::replace_server(slot));
+    }
+    Err(Skip("the silent server is not safe to stop"))
 }
 
 /// Removes the server with the highest ordinal: it transfers the leadership, leaves, and is removed
 /// from the peers. Dead servers are removed first, because they only count against the quorum.
-pub(super) fn scale_down(state: &Healthy<'_>) -> Option<Step> {
+pub(super) fn scale_down(state: &Healthy<'_>) -> Decision {
     let leader = state.leader();
     let unwanted = state.desired.unwanted();
     let runs = |slot: &&Slot| state.server(slot).running().is_some();
     let dead = unwanted
         .iter()
         .find(|slot| !runs(slot) && state.peer(slot).is_some());
-    let slot = dead.or_else(|| unwanted.iter().rev().find(runs))?;
+    let slot = dead.or_else(|| unwanted.iter().rev().find(runs));
+    let slot = slot.ok_or(Skip("there is no server beyond spec.servers"))?;
     if let Some(wait) = paused(state, PauseBefore::Scaling) {
-        return Some(wait);
+        return Ok(wait);
     }
 
     let server = slot.name.clone();
@@ -113,18 +127,18 @@ pub(super) fn scale_down(state: &Healthy<'_>) -> Option<Step> {
         // Only failed members can be forced to leave, and gossip needs a few seconds to detect a
         // failure.
         if leader.answers.sees_alive(&server) {
-            return Some(Step::Wait(Waiting::Death(server)));
+            return Ok(Step::Wait(Waiting::Death(server)));
         }
-        return Some(Step::ForgetServer {
+        return Ok(Step::ForgetServer {
             server,
             leader: leader.slot.name.clone(),
         });
     }
 
     match state.remove(slot) {
-        Err(why) => Some(cannot_stop(state, slot, why)),
+        Err(why) => Ok(cannot_stop(state, slot, why)),
         Ok(_) if leader.slot == slot => transfer_leadership(state, leader),
-        Ok(step) => Some(step),
+        Ok(step) => Ok(step),
     }
 }
 
@@ -142,20 +156,21 @@ pub(super) fn cannot_stop(state: &ClusterState<'_>, slot: &Slot, why: Unsafe) ->
 
 /// Starts the missing server with the lowest ordinal and waits until it is a voter before the next
 /// one.
-pub(super) fn scale_up(state: &Healthy<'_>) -> Option<Step> {
-    let slot = state.wanted().find(|slot| startable(state.server(slot)))?;
+pub(super) fn scale_up(state: &Healthy<'_>) -> Decision {
+    let slot = state.wanted().find(|slot| startable(state.server(slot)));
+    let slot = slot.ok_or(Skip("no server of the spec is stopped and can be started"))?;
     let launch = state.launch(slot, true);
     if state.server(slot).raft_data == RaftData::Present {
-        return Some(Step::StartAgain(launch));
+        return Ok(Step::StartAgain(launch));
     }
-    Some(paused(state, PauseBefore::Scaling).unwrap_or(Step::StartServers(vec![launch])))
+    Ok(paused(state, PauseBefore::Scaling).unwrap_or(Step::StartServers(vec![launch])))
 }
 
 /// Resizes running servers in place, one at a time, in the order of [`roll`]. No server stops, so this needs neither a quorum
 /// check nor an image check. A server that cannot be resized in place restarts in [`roll`].
-pub(super) fn resize(state: &Healthy<'_>) -> Option<Step> {
+pub(super) fn resize(state: &Healthy<'_>) -> Decision {
     if state.observed.resize_refused {
-        return None;
+        return Err(Skip("the platform refuses to resize in place"));
     }
 
     // Only a server whose target is the spec's revision can be resized, because the resources of other revisions are unknown.
@@ -168,13 +183,14 @@ pub(super) fn resize(state: &Healthy<'_>) -> Option<Step> {
 
     // A resize that has begun comes first, and the leader last.
     let leader = state.leader();
-    let (slot, resize) =
-        resizes.min_by_key(|(slot, resize)| (**resize == Resize::Due, *slot == leader.slot))?;
+    let (slot, resize) = resizes
+        .min_by_key(|(slot, resize)| (**resize == Resize::Due, *slot == leader.slot))
+        .ok_or(Skip("no server is due for a resize in place"))?;
     if let Some(wait) = paused(state, PauseBefore::Updating) {
-        return Some(wait);
+        return Ok(wait);
     }
     let server = slot.name.clone();
-    Some(match resize {
+    Ok(match resize {
         Resize::Due => Step::Resize { server },
         Resize::Pending(reason) => Step::Wait(Waiting::Resize {
             server,
@@ -186,7 +202,7 @@ pub(super) fn resize(state: &Healthy<'_>) -> Option<Step> {
 /// Restarts a server that differs from its target. The leader transfers its leadership first.
 ///
 /// During a rollout, only the server whose turn it is differs from its target. After a rollback or a revert, several may.
-pub(super) fn roll(state: &Healthy<'_>) -> Option<Step> {
+pub(super) fn roll(state: &Healthy<'_>) -> Decision {
     // Order: first an unready server, even if it is the leader, because it uses up the disruption budget. Then the server on
     // which the change has failed. Otherwise the leader comes last.
     let leader = state.leader();
@@ -196,35 +212,40 @@ pub(super) fn roll(state: &Healthy<'_>) -> Option<Step> {
         (is_ready, failed != Some(&slot.name), *slot == leader.slot)
     };
     let all = state.wanted().rev();
-    let slot = all.filter(|slot| outdated(state, slot)).min_by_key(order)?;
+    let slot = all.filter(|slot| outdated(state, slot)).min_by_key(order);
+    let slot = slot.ok_or(Skip("no server is due for a restart"))?;
 
     if state.rollouts.target(Role::Servers, &slot.name) == Target::Change {
         // Wait for the pending check. Otherwise every server would restart twice: now, and after the check. The exception is a
         // pending hibernation, so that the servers do not all resume with an untested configuration.
         if state.observed.image_check.is_some() && !state.desired.hibernate {
-            return None;
+            return Err(Skip("the spec has not passed its check"));
         }
         if let Some(wait) = paused(state, PauseBefore::Updating) {
-            return Some(wait);
+            return Ok(wait);
         }
     }
 
     let step = match state.replace(slot) {
         Ok(step) => step,
-        Err(why) => return Some(Step::Wait(Waiting::Unsafe(why))),
+        Err(why) => return Ok(Step::Wait(Waiting::Unsafe(why))),
     };
     if leader.slot == slot && state.voters() > 1 && !state.observed.transfer_refused {
         return transfer_leadership(state, leader);
     }
-    Some(step)
+    Ok(step)
 }
 
 /// Sets autopilot's `MinQuorum`, so that autopilot does not remove servers below a majority of the desired number. This only
 /// matters once servers are lost, so the other changes come first.
-pub(super) fn set_min_quorum(state: &Healthy<'_>) -> Option<Step> {
+pub(super) fn set_min_quorum(state: &Healthy<'_>) -> Decision {
     let leader = state.leader();
-    let set = leader.answers.min_quorum?;
-    (set != state.desired.min_quorum).then(|| Step::SetMinQuorum {
+    let set = leader.answers.min_quorum;
+    let set = set.ok_or(Skip("the leader has not reported its MinQuorum"))?;
+    if set == state.desired.min_quorum {
+        return Err(Skip("MinQuorum matches the spec"));
+    }
+    Ok(Step::SetMinQuorum {
         leader: leader.slot.name.clone(),
         servers: state.desired.min_quorum,
     })
@@ -232,22 +253,25 @@ pub(super) fn set_min_quorum(state: &Healthy<'_>) -> Option<Step> {
 
 /// Reports a voter that is not a server of this resource. The operator does not remove it, because only an administrator knows
 /// why it was joined.
-pub(super) fn report_unknown_voter(state: &ClusterState<'_>) -> Option<Step> {
+pub(super) fn report_unknown_voter(state: &ClusterState<'_>) -> Decision {
     let is_unknown = |peer: &&Peer| peer.voter && state.slot_of(peer).is_none();
-    let voter = state.configuration().iter().find(is_unknown)?;
+    let voter = state.configuration().iter().find(is_unknown);
+    let voter = voter.ok_or(Skip("every voter is a server of this resource"))?;
     let name = voter.name.clone();
     let address = voter.address.clone();
-    Some(Step::Stalled(Stall::UnknownVoter { name, address }))
+    Ok(Step::Stalled(Stall::UnknownVoter { name, address }))
 }
 
 /// Transfers the leadership to the caught-up server with the lowest ordinal, because a rollout replaces that server last.
-pub(super) fn transfer_leadership(state: &ClusterState<'_>, leader: Leader<'_>) -> Option<Step> {
-    let next = state
+pub(super) fn transfer_leadership(state: &ClusterState<'_>, leader: Leader<'_>) -> Decision {
+    let (next, answers) = state
         .wanted()
-        .find(|slot| *slot != leader.slot && state.caught_up(slot))?;
-    Some(Step::TransferLeader {
+        .filter(|slot| *slot != leader.slot && state.caught_up(slot))
+        .find_map(|slot| Some((slot, state.server(slot).answers.as_ref()?)))
+        .ok_or(Skip("no caught-up server can take over from the leader"))?;
+    Ok(Step::TransferLeader {
         from: leader.slot.name.clone(),
         to: next.name.clone(),
-        to_id: state.server(next).answers.as_ref()?.node_id.clone(),
+        to_id: answers.node_id.clone(),
     })
 }

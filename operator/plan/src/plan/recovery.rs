@@ -9,6 +9,7 @@ use std::cmp::Reverse;
 use super::cluster_state::{ClusterState, startable};
 use super::reconfigure::transfer_leadership;
 use super::safety::{StopMode, may_stop};
+use super::stage::{Decision, NO_LEADER, Skip};
 use super::{QuorumRecovery, RecoveryOffer, Slot, Stall, Step, hash};
 use crate::observe::{Agent, Process};
 use operator_api::crd::MoveAside;
@@ -92,20 +93,27 @@ fn code(state: &ClusterState<'_>, recovery: &QuorumRecovery) -> String {
 }
 
 /// The `moveAside` request, if it has not been applied yet.
-fn asked<'a>(state: &ClusterState<'a>) -> Option<&'a MoveAside> {
-    let asked = state.desired.recovery.move_aside.as_ref()?;
+fn asked<'a>(state: &ClusterState<'a>) -> Result<&'a MoveAside, Skip> {
+    let asked = state.desired.recovery.move_aside.as_ref();
+    let asked = asked.ok_or(Skip("spec.recovery.moveAside is not set"))?;
     let moved = |slot: &Slot| {
         let agent = state.server(slot);
         slot.name == asked.server && agent.moved_aside.contains(&asked.token)
     };
-    (!state.slots().iter().any(moved)).then_some(asked)
+    if state.slots().iter().any(moved) {
+        return Err(Skip("the data was already moved aside for this token"));
+    }
+    Ok(asked)
 }
 
 /// Moves a server's data aside if the spec asks for it. The data must prevent the server from starting, belong to another
 /// cluster, or differ from the data of the other servers.
-pub(super) fn move_aside(state: &ClusterState<'_>) -> Option<Step> {
+pub(super) fn move_aside(state: &ClusterState<'_>) -> Decision {
     let MoveAside { server, token } = asked(state)?;
-    let slot = state.slot(server)?;
+    let slot = state.slot(server);
+    let slot = slot.ok_or(Skip(
+        "spec.recovery.moveAside names no server of this cluster",
+    ))?;
     let agent = state.server(slot);
     let fails = match &agent.process {
         Process::Exited(exited) => exited.failed_starts > 0 || !startable(agent),
@@ -121,17 +129,22 @@ pub(super) fn move_aside(state: &ClusterState<'_>) -> Option<Step> {
     if let Some(leader) = state.leader.filter(|leader| differs && leader.slot == slot) {
         return transfer_leadership(state, leader);
     }
-    (fails || stranger || differs).then(|| Step::MoveAside {
+    if !(fails || stranger || differs) {
+        return Err(Skip(
+            "the server has no known problem with its data, or is not safe to stop",
+        ));
+    }
+    Ok(Step::MoveAside {
         server: server.clone(),
         token: token.clone(),
     })
 }
 
 /// Reports a `moveAside` request that cannot be applied, once everything else is done.
-pub(super) fn report_unmoved(state: &ClusterState<'_>) -> Option<Step> {
+pub(super) fn report_unmoved(state: &ClusterState<'_>) -> Decision {
     let MoveAside { server, .. } = asked(state)?;
-    state.leader?;
-    Some(Step::Stalled(Stall::DataInUse {
+    state.leader.ok_or(NO_LEADER)?;
+    Ok(Step::Stalled(Stall::DataInUse {
         server: server.clone(),
     }))
 }

@@ -2,6 +2,7 @@
 
 use super::cluster_state::ClusterState;
 use super::rollout::{Role, Target};
+use super::stage::{Decision, Skip};
 use super::{Slot, Step};
 
 /// Maximum number of clients that are reloaded in one step.
@@ -11,35 +12,41 @@ const CLIENTS_MAX: usize = 10;
 /// and then the clients.
 ///
 /// Agents that have to restart anyway are skipped, because they load all settings at startup.
-pub(super) fn reload(state: &ClusterState<'_>) -> Option<Step> {
-    reload_server(state).or_else(|| {
-        let clients = state.desired.client_slots.iter();
-        let clients = clients.filter(|slot| is_behind(state, Role::Clients, slot));
-        let clients = clients.take(CLIENTS_MAX);
-        let agents: Vec<String> = clients.map(|slot| slot.name.clone()).collect();
-        (!agents.is_empty()).then_some(Step::Reload { agents })
-    })
+pub(super) fn reload(state: &ClusterState<'_>) -> Decision {
+    if let Some(step) = reload_server(state) {
+        return Ok(step);
+    }
+
+    let clients = state.desired.client_slots.iter();
+    let clients = clients.filter(|slot| is_behind(state, Role::Clients, slot));
+    let clients = clients.take(CLIENTS_MAX);
+    let agents: Vec<String> = clients.map(|slot| slot.name.clone()).collect();
+    if agents.is_empty() {
+        return Err(Skip("no agent is due for a reload"));
+    }
+    Ok(Step::Reload { agents })
 }
 
 /// Replaces a wait with a pending reload. A reload stops no agent, so it need not wait for a healthy cluster, and the user may
 /// have changed the log level to debug the problem.
-pub(super) fn instead_of_waiting(state: &ClusterState<'_>, step: Step) -> Step {
+pub(super) fn instead_of_waiting(state: &ClusterState<'_>, step: &Step) -> Option<Step> {
     match step {
-        Step::Wait(_) => reload(state).unwrap_or(step),
-        _ => step,
+        Step::Wait(_) => reload(state).ok(),
+        _ => None,
     }
 }
 
 /// Reverts a server's settings after a failed or interrupted change. This does not wait for a healthy cluster, because the
 /// settings may be the cause of the problem. Also, no other server should get a change while this one has untested settings.
-pub(super) fn roll_back(state: &ClusterState<'_>) -> Option<Step> {
+pub(super) fn roll_back(state: &ClusterState<'_>) -> Decision {
     let mut servers = state.slots().iter().rev();
     let server = servers.find(|slot| {
         state.rollouts.target(Role::Servers, &slot.name) == Target::Good
             && is_behind(state, Role::Servers, slot)
-    })?;
+    });
+    let server = server.ok_or(Skip("no server has to return to the last good settings"))?;
     let agents = vec![server.name.clone()];
-    Some(Step::Reload { agents })
+    Ok(Step::Reload { agents })
 }
 
 /// As [`reload`], for the servers alone.
@@ -109,9 +116,9 @@ mod tests {
 
     fn told(desired: &Desired, observed: &Observed) -> Vec<String> {
         match reload(&ClusterState::new(desired, observed)) {
-            Some(Step::Reload { agents }) => agents,
-            None => Vec::new(),
-            Some(other) => panic!("{other}"),
+            Ok(Step::Reload { agents }) => agents,
+            Err(_) => Vec::new(),
+            Ok(other) => panic!("{other}"),
         }
     }
 

@@ -4,7 +4,10 @@ use agent_types::formats::Formats;
 
 use super::{Role, Target};
 use crate::observe::{CheckSubject, ImageCheckState};
+use crate::plan::stage::{Decision, Skip};
 use crate::plan::{ClusterState, Stall, Step, Waiting};
+
+const NO_CHECK: Skip = Skip("the spec needs no check");
 
 /// The resources of a check's pod.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -89,34 +92,36 @@ impl CheckResult {
 
 /// Starts the check without waiting for a healthy cluster, because the check stops no agent and the change may be the fix. If the
 /// cluster is about to hibernate, a new image is only checked after the cluster has resumed.
-pub(crate) fn start(state: &ClusterState<'_>) -> Option<Step> {
-    let check = state.observed.image_check.as_ref()?;
-    let is_later = state.desired.hibernate && check.subject == CheckSubject::Image;
-    if check.state != ImageCheckState::Due || is_later {
-        return None;
+pub(crate) fn start(state: &ClusterState<'_>) -> Decision {
+    let check = state.observed.image_check.as_ref().ok_or(NO_CHECK)?;
+    if check.state != ImageCheckState::Due {
+        return Err(Skip("the check has already been started"));
+    }
+    if state.desired.hibernate && check.subject == CheckSubject::Image {
+        return Err(Skip("the image is checked after the hibernation"));
     }
     result(state)
 }
 
 /// Delays a hibernation while a new configuration is being checked. An image check only delays it if the new image has
 /// interrupted a rollout. The servers must hibernate with a single revision that all of them have run.
-pub(crate) fn before_hibernation(state: &ClusterState<'_>) -> Option<Step> {
-    let check = state.observed.image_check.as_ref()?;
+pub(crate) fn before_hibernation(state: &ClusterState<'_>) -> Decision {
+    let check = state.observed.image_check.as_ref().ok_or(NO_CHECK)?;
     let is_interrupted = state
         .wanted()
         .any(|slot| state.rollouts.target(Role::Servers, &slot.name) == Target::Current);
     if state.desired.hibernate && (check.subject == CheckSubject::Config || is_interrupted) {
         return result(state);
     }
-    None
+    Err(Skip("no hibernation depends on the check"))
 }
 
 /// The step, wait or stall for a check that has not passed.
 ///
 /// Before a hibernation, [`start`] skips the image check. This function still starts it when a server fails to start, because the
 /// new image may be the fix.
-pub(crate) fn result(state: &ClusterState<'_>) -> Option<Step> {
-    let check = state.observed.image_check.as_ref()?;
+pub(crate) fn result(state: &ClusterState<'_>) -> Decision {
+    let check = state.observed.image_check.as_ref().ok_or(NO_CHECK)?;
     let image = check.image.clone();
     let refused = |error: &str| match check.subject {
         CheckSubject::Image => Stall::ImageRefused {
@@ -129,7 +134,7 @@ pub(crate) fn result(state: &ClusterState<'_>) -> Option<Step> {
         },
     };
 
-    Some(match (&check.state, check.subject) {
+    Ok(match (&check.state, check.subject) {
         (ImageCheckState::Due, CheckSubject::Image) => Step::CheckImage { image },
         (ImageCheckState::Due, CheckSubject::Config) => Step::CheckConfig { image },
         (ImageCheckState::Running, CheckSubject::Image) => Step::Wait(Waiting::ImageCheck(image)),

@@ -5,7 +5,10 @@ use operator_api::crd::PauseBefore;
 use super::health::{Health, Member};
 use super::{Role, RoleRollout, State, Verdict};
 use crate::observe::{Agent, ImageCheckState};
+use crate::plan::stage::{Decision, Skip};
 use crate::plan::{ClusterState, Stall, Step, Waiting};
+
+const NO_TRIAL: Skip = Skip("no agent is on trial");
 
 impl Step {
     /// Whether this step's message reports the failure of a rollout.
@@ -19,52 +22,56 @@ impl Step {
 }
 
 /// Starts the check of the last good revision. It stops no agent, so it does not wait for a healthy cluster.
-pub(crate) fn start_rollback_check(state: &ClusterState<'_>) -> Option<Step> {
+pub(crate) fn start_rollback_check(state: &ClusterState<'_>) -> Decision {
     let mut workloads = state.observed.rollout.workloads.iter();
-    let (&role, _) = workloads.find(|(role, workload)| {
+    let due = workloads.find(|(role, workload)| {
         state.rollouts.state(**role).needs_rollback_check()
             && workload.rollback_check == Some(ImageCheckState::Due)
-    })?;
-    Some(Step::CheckRollback { role })
+    });
+    let (&role, _) = due.ok_or(Skip("no rollback needs a new check"))?;
+    Ok(Step::CheckRollback { role })
 }
 
 /// Waits while an agent of this role is running the change on trial, until it has passed or has been rolled back.
-pub(crate) fn await_verdict(state: &ClusterState<'_>, role: Role) -> Option<Step> {
-    let RoleRollout { record, facts } = state.rollouts.roles.get(&role)?;
+pub(crate) fn await_verdict(state: &ClusterState<'_>, role: Role) -> Decision {
+    let RoleRollout { record, facts } = state.rollouts.roles.get(&role).ok_or(NO_TRIAL)?;
     match &record.rollout.state {
         State::Updating(_)
             if role == Role::NodeAgents && state.rollouts.pauses_daemon_set(facts) =>
         {
-            Some(Step::Wait(Waiting::PausedBefore(PauseBefore::Updating)))
+            Ok(Step::Wait(Waiting::PausedBefore(PauseBefore::Updating)))
         }
         State::Updating(progress) => {
-            let member = facts.member(progress.agent()?)?;
+            let member = progress.agent().and_then(|agent| facts.member(agent));
+            let member = member.ok_or(NO_TRIAL)?;
             if awaits_step(state, role, member) {
-                return None;
+                return Err(Skip(
+                    "the next agent has yet to be started, updated or removed",
+                ));
             }
             if let Some(running) = state.observed.agent(&member.name).and_then(Agent::running)
                 && member.health == Health::Lost
             {
-                return Some(Step::blocked(Stall::NodeLost {
+                return Ok(Step::blocked(Stall::NodeLost {
                     server: member.name.clone(),
                     remedy: running.lost.clone(),
                 }));
             }
 
-            Some(Step::Wait(Waiting::Trial {
+            Ok(Step::Wait(Waiting::Trial {
                 agent: member.name.clone(),
                 seconds: progress.trial_time(facts).as_secs(),
                 problem: member.health.cause().unwrap_or_default().to_owned(),
                 deadline_seconds: facts.deadline.as_secs(),
             }))
         }
-        State::CheckingRollback { .. } => failure_of(state, role),
+        State::CheckingRollback { .. } => failure_of(state, role).ok_or(NO_TRIAL),
         State::Idle
         | State::Checking { .. }
         | State::Refused { .. }
         | State::RollingBack { .. }
         | State::Failed { .. }
-        | State::Stuck { .. } => None,
+        | State::Stuck { .. } => Err(NO_TRIAL),
     }
 }
 
@@ -102,16 +109,19 @@ pub(crate) fn explain_stuck_server(state: &ClusterState<'_>, server: &str) -> Op
         return None;
     }
 
-    await_verdict(state, Role::Servers).or_else(|| failure_of(state, Role::Servers))
+    await_verdict(state, Role::Servers)
+        .ok()
+        .or_else(|| failure_of(state, Role::Servers))
 }
 
 /// Reports an unfinished change: one that was rolled back, cannot be rolled back, or is waiting for the check before a retry.
-pub(crate) fn unfinished(state: &ClusterState<'_>) -> Option<Step> {
+pub(crate) fn unfinished(state: &ClusterState<'_>) -> Decision {
     let mut roles = state.rollouts.roles.keys();
-    roles.find_map(|role| match state.rollouts.state(*role) {
+    let step = roles.find_map(|role| match state.rollouts.state(*role) {
         State::Checking { .. } => Some(Step::Wait(Waiting::ConfigCheck)),
         _ => failure_of(state, *role),
-    })
+    });
+    step.ok_or(Skip("no change has failed or waits for a check"))
 }
 
 fn failure_of(state: &ClusterState<'_>, role: Role) -> Option<Step> {
