@@ -121,7 +121,7 @@ fn refuse_size(claim: &Value, body: &Value, may_grow: bool) -> Option<Answer> {
 }
 
 /// Evaluates a label selector such as `a=b,c in (x,y)`.
-fn selected(object: &Value, selector: &str) -> bool {
+pub(super) fn selected(object: &Value, selector: &str) -> bool {
     let label = |key: &str| {
         object["metadata"]["labels"][key]
             .as_str()
@@ -406,7 +406,7 @@ impl World {
     pub(crate) fn store(&mut self, plural: &str, name: &str, mut object: Value) {
         self.made += 1;
         self.version += 1;
-        if super::jobs::is_check(&object) {
+        if super::jobs::is_check(&object) || super::jobs::is_node_check(&object) {
             object["metadata"]["creationTimestamp"] = json!(self.now);
         }
         if plural == "persistentvolumeclaims" && object["spec"]["volumeName"].is_null() {

@@ -1,13 +1,13 @@
 //! The StatefulSet controller, the deletion of pods and the answers of agents.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use k8s_openapi::jiff::SignedDuration;
 use operator::observe::{Answers, RaftRole};
 use serde_json::{Value, json};
 
 use super::config::items;
+use super::kubelet::GATE;
 use super::{PLACE, World};
 
 /// The initial time of every simulated cluster.
@@ -76,6 +76,7 @@ impl World {
         self.now += SignedDuration::from_secs(1);
         self.remember();
         self.turn_orphaned_pods();
+        self.turn_autoscaler();
         for set in ["demo-server", "demo-client"] {
             self.turn_set(set);
         }
@@ -119,26 +120,22 @@ impl World {
                 self.terminate(pod, false);
                 let gone =
                     set["spec"]["persistentVolumeClaimRetentionPolicy"]["whenScaled"] == "Delete";
-                let claim = ("persistentvolumeclaims".to_owned(), format!("data-{pod}"));
-                if gone && let Some(claim) = self.objects.get_mut(&claim).map(Arc::make_mut) {
-                    claim["metadata"]["deletionTimestamp"] = json!(START);
+                if gone {
+                    self.delete_claim(pod);
                 }
             }
         }
 
         for number in 0..replicas {
             let pod = format!("{set_name}-{number}");
-            let claims = set["spec"]["volumeClaimTemplates"].as_array();
-            for template in claims.into_iter().flatten() {
-                let claim = format!("data-{pod}");
-                if self.get("persistentvolumeclaims", &claim).is_none() {
-                    let mut object = template.clone();
-                    object["metadata"]["name"] = json!(claim);
-                    self.store("persistentvolumeclaims", &claim, object);
-                }
+            for template in items(&set["spec"]["volumeClaimTemplates"]) {
+                self.create_claim(&pod, template);
             }
-            if self.get("pods", &pod).is_none() {
-                let object = self.next_pod(&set, number);
+            if self.get("pods", &pod).is_none() && !self.is_claim_deleted(&pod) {
+                let mut object = self.next_pod(&set, number);
+                if self.gate_seconds.is_some() {
+                    object["spec"]["readinessGates"] = json!([{"conditionType": GATE}]);
+                }
                 assert!(
                     !has_flag(&object) || has_flag(&set["spec"]["template"]),
                     "a pod has -bootstrap although the template no longer does"
@@ -248,35 +245,6 @@ impl World {
             .next()
             .and_then(|end| end.parse().ok())
             .unwrap_or(0)
-    }
-
-    /// Deletes claims that no pod uses, and their disks.
-    pub(super) fn turn_claims(&mut self) {
-        let gone = |claim: &&Value| !claim["metadata"]["deletionTimestamp"].is_null();
-        let names: Vec<_> = self
-            .list("persistentvolumeclaims")
-            .filter(gone)
-            .map(name)
-            .collect();
-        for claim in names {
-            let pod = claim.trim_start_matches("data-").to_owned();
-            if self.get("pods", &pod).is_none() {
-                self.remove("persistentvolumeclaims", &claim);
-                self.agents.lose(&pod);
-            }
-        }
-    }
-
-    /// Deletes a pod and its volume.
-    pub(crate) fn delete_with_volume(&mut self, pod: &str) {
-        let claim = format!("data-{pod}");
-        if self.get("persistentvolumeclaims", &claim).is_some() {
-            self.edit("persistentvolumeclaims", &claim)["metadata"]["deletionTimestamp"] =
-                json!(START);
-        }
-        if self.get("pods", pod).is_some() {
-            self.terminate(pod, false);
-        }
     }
 }
 

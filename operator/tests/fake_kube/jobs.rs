@@ -1,4 +1,4 @@
-//! The Job controller and the kubelet for the Jobs that check an image or copy the data of another
+//! The Job controller and the kubelet for the Jobs that check an image or the nodes, or copy the data of another
 //! cluster. Tests carry out other Jobs themselves.
 
 use serde_json::{Value, json};
@@ -21,6 +21,11 @@ pub(super) fn is_check(object: &Value) -> bool {
     role(object) == "image-check"
 }
 
+/// Whether a Job or a pod checks that a node can take a server.
+pub(super) fn is_node_check(object: &Value) -> bool {
+    role(object) == "node-check"
+}
+
 /// Whether a Job or a pod copies data.
 fn is_copy(object: &Value) -> bool {
     role(object) == "data-copy"
@@ -28,7 +33,7 @@ fn is_copy(object: &Value) -> bool {
 
 /// Whether a pod belongs to a check Job or a copy Job.
 pub(super) fn has_job(pod: &Value) -> bool {
-    is_check(pod) || is_copy(pod)
+    is_check(pod) || is_node_check(pod) || is_copy(pod)
 }
 
 /// Whether the first container of a pod has exited and is not restarted.
@@ -53,6 +58,8 @@ impl World {
         for job in &jobs {
             if is_copy(job) {
                 self.turn_copy(job)
+            } else if is_node_check(job) {
+                self.turn_node_check(job)
             } else {
                 self.turn_check(job)
             }
@@ -80,6 +87,36 @@ impl World {
         let at = self.now.to_string();
         let ended = json!({"type": kind, "status": "True", "lastTransitionTime": at});
         self.edit("jobs", &job_name)["status"] = json!({"conditions": [ended]});
+    }
+
+    /// Advances a node check. Its pod succeeds on any node that runs, and the Job is deleted when its time to live has passed.
+    fn turn_node_check(&mut self, job: &Value) {
+        let job_name = name(job);
+        let pod_name = format!("{job_name}-x");
+        if let Some(ended) = job["status"]["completionTime"].as_str() {
+            let age = self.now.duration_since(ended.parse().unwrap()).as_secs();
+            let ttl = job["spec"]["ttlSecondsAfterFinished"].as_i64();
+            if ttl.is_some_and(|ttl| age >= ttl) {
+                self.remove("jobs", &job_name);
+            }
+            return;
+        }
+        let Some(pod) = self.shared("pods", &pod_name) else {
+            return self.make_pod(job, &pod_name);
+        };
+
+        let runs = self.schedule(&pod)
+            && self.node_lost_since(&pod_name).is_none()
+            && self
+                .creation_refusal(&pod["spec"]["containers"][0])
+                .is_none();
+        if runs {
+            self.end_pod(&pod_name, &json!({"terminated": {"exitCode": 0}}));
+            self.edit("pods", &pod_name)["status"]["phase"] = json!("Succeeded");
+            let complete = json!({"type": "Complete", "status": "True"});
+            self.edit("jobs", &job_name)["status"] =
+                json!({"succeeded": 1, "completionTime": self.now, "conditions": [complete]});
+        }
     }
 
     fn make_pod(&mut self, job: &Value, pod_name: &str) {

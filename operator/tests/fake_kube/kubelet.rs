@@ -1,4 +1,4 @@
-//! The scheduler, the kubelets and the node controller, for the pods of agents. Each pod has a node of its own.
+//! The binding of pods to nodes, the kubelets and the node controller, for the pods of agents.
 
 use std::sync::Arc;
 
@@ -11,9 +11,12 @@ use super::api::{Answer, parameter, refuse};
 use super::config::items;
 use super::controllers::name;
 use super::flaws::{Flaw, LAST_WORDS};
+use super::jobs::has_ended;
+use super::nodes::{NODE_GRACE_SECONDS, dedicated_node};
+use super::scheduler::Scheduler;
 
-/// Time after which the node controller marks the pods of a silent node as not ready.
-pub(super) const NODE_GRACE_SECONDS: i64 = 40;
+/// The condition of the injected readiness gate.
+pub(super) const GATE: &str = "target-health.example.com/demo";
 
 /// The kubelet's record of a pod.
 #[derive(Clone, Default)]
@@ -130,8 +133,16 @@ impl Container {
 
 /// Whether the pod has the condition `Ready`.
 pub(crate) fn is_reported_ready(pod: &Value) -> bool {
+    has_condition(pod, "Ready")
+}
+
+fn has_condition(pod: &Value, kind: &str) -> bool {
     items(&pod["status"]["conditions"])
-        .any(|condition| condition["type"] == "Ready" && condition["status"] == "True")
+        .any(|condition| condition["type"] == kind && condition["status"] == "True")
+}
+
+fn has_gate(pod: &Value) -> bool {
+    items(&pod["spec"]["readinessGates"]).any(|gate| gate["conditionType"] == GATE)
 }
 
 impl World {
@@ -141,35 +152,18 @@ impl World {
         self.sandboxes.get_mut(pod).unwrap().containers[0].crash("Error", 1, LAST_WORDS, self.now);
     }
 
-    /// The node of this pod loses power. A replacement of the pod needs the same node, because of its volume.
-    pub(crate) fn lose_node(&mut self, pod: &str) {
-        self.agents.kill(pod);
-        self.lost_nodes.insert(pod.to_owned(), self.now);
-    }
-
-    /// The lost node of this pod boots again.
-    pub(crate) fn restore_node(&mut self, pod: &str) {
-        self.lost_nodes.remove(pod);
-    }
-
-    /// All lost nodes boot again.
-    pub(crate) fn restore_nodes(&mut self) {
-        self.lost_nodes.clear();
-    }
-
     /// Binds the pod to a node, or reports why there is none. True if the pod has a node.
     pub(super) fn schedule(&mut self, object: &Value) -> bool {
         if !object["spec"]["nodeName"].is_null() {
             return true;
         }
         let pod = name(object);
-        let lost = self
-            .lost_nodes
-            .get(&pod)
-            .map(|_| "0/3 nodes are available: 1 node(s) had untolerated taint(s).");
-        let Some(why) = self.scheduling_refusal(object).or(lost) else {
-            self.edit("pods", &pod)["spec"]["nodeName"] = json!(super::nodes::node_name(&pod));
-            return true;
+        let why = match self.choose_node(object) {
+            Ok(node) => {
+                self.put_on(&pod, &node);
+                return true;
+            }
+            Err(why) => why,
         };
 
         let mut condition = self.pod_condition(object, "PodScheduled", false);
@@ -179,16 +173,52 @@ impl World {
         false
     }
 
+    /// The node for a pod, or the scheduler's message.
+    pub(super) fn choose_node(&self, pod: &Value) -> Result<String, String> {
+        let name = name(pod);
+        if let Some(why) = self.scheduling_refusal(pod) {
+            Err(why.to_owned())
+        } else if self.is_claim_deleted(&name) {
+            Err(format!(
+                "0/3 nodes are available: persistentvolumeclaim \"data-{name}\" is being deleted."
+            ))
+        } else if !self.nodes.are_dedicated {
+            self.choose_among(pod, &self.node_objects())
+        } else if self.node_lost_since(&name).is_some() {
+            Err("0/3 nodes are available: 1 node(s) had untolerated taint(s).".to_owned())
+        } else {
+            Ok(dedicated_node(&name))
+        }
+    }
+
+    pub(super) fn choose_among(&self, pod: &Value, nodes: &[Value]) -> Result<String, String> {
+        let volume = self.volume_of(&name(pod)).map(|name| self.volume(name));
+        let is_other = |other: &&Value| {
+            other["metadata"]["name"] != pod["metadata"]["name"] && !has_ended(other)
+        };
+        let scheduler = Scheduler {
+            pod,
+            volume: &volume.unwrap_or_default(),
+            nodes,
+            pods: self.list("pods").filter(is_other).collect(),
+        };
+        scheduler.choose()
+    }
+
     /// Runs the containers of a pod with its arguments and the current environment.
     pub(super) fn turn_pod(&mut self, pod: &str) {
         let Some(object) = self.shared("pods", pod) else {
             return;
         };
-        if let Some(since) = self.lost_nodes.get(pod)
+        if let Some(since) = self.node_lost_since(pod)
             && !object["spec"]["nodeName"].is_null()
         {
-            if self.now.duration_since(*since).as_secs() >= NODE_GRACE_SECONDS {
+            if self.now.duration_since(since).as_secs() >= NODE_GRACE_SECONDS {
                 let mut status = object["status"].clone();
+                // A pod that was bound to a silent node has no conditions yet.
+                if status["conditions"][0].is_null() {
+                    status = json!({"phase": "Pending", "conditions": [null]});
+                }
                 status["conditions"][0] = self.pod_condition(&object, "Ready", false);
                 self.set_pod_status(pod, status);
             }
@@ -212,7 +242,8 @@ impl World {
             *left -= 1;
             return;
         }
-        if !self.schedule(&object) {
+        // The scheduler may choose a lost node that is not tainted yet.
+        if !self.schedule(&object) || self.node_lost_since(pod).is_some() {
             return;
         }
         if self.retry_join {
@@ -328,9 +359,8 @@ impl World {
             .collect();
         statuses[0]["resources"] = resources;
         let is_ready = containers.iter().all(|container| container.is_ready);
-        let mut conditions = ["Ready", "ContainersReady"]
-            .map(|kind| self.pod_condition(&object, kind, is_ready))
-            .to_vec();
+        let mut conditions = self.readiness(&object, is_ready);
+        let awaits_gate = is_ready && conditions[0]["status"] != "True";
         conditions.extend(resize.clone());
         let has_run = containers.iter().all(|container| container.starts > 0);
         let number = self.made_at(&object);
@@ -343,9 +373,26 @@ impl World {
             "observedGeneration": object["metadata"]["generation"],
         });
         self.set_pod_status(pod, status);
-        sandbox.reported = resize
-            .is_none()
+        sandbox.reported = (resize.is_none() && !awaits_gate)
             .then(|| (containers.clone(), self.shared("pods", pod).unwrap()));
+    }
+
+    /// The conditions `Ready` and `ContainersReady`, and that of the readiness gate if the pod has one.
+    fn readiness(&self, pod: &Value, are_containers_ready: bool) -> Vec<Value> {
+        let containers = self.pod_condition(pod, "ContainersReady", are_containers_ready);
+        if !has_gate(pod) {
+            let ready = self.pod_condition(pod, "Ready", are_containers_ready);
+            return vec![ready, containers];
+        }
+
+        let since = containers["lastTransitionTime"].as_str().unwrap();
+        let age = self.now.duration_since(since.parse().unwrap());
+        let is_open = are_containers_ready && age.as_secs() >= self.gate_seconds.unwrap_or(0);
+        let mut ready = self.pod_condition(pod, "Ready", is_open);
+        if are_containers_ready && !is_open {
+            ready["reason"] = json!("ReadinessGatesNotReady");
+        }
+        vec![ready, containers, self.pod_condition(pod, GATE, is_open)]
     }
 
     /// The kubelets report the readiness of their pods without delay.
@@ -360,8 +407,11 @@ impl World {
         }
     }
 
-    /// Whether all containers would pass their probes now.
+    /// Whether all containers would pass their probes now, and no readiness gate is closed.
     pub(crate) fn is_ready(&self, pod: &Value) -> bool {
+        if has_gate(pod) && !has_condition(pod, GATE) {
+            return false;
+        }
         let pod = name(pod);
         let passes = |sandbox: &Sandbox| {
             sandbox
@@ -397,7 +447,7 @@ impl World {
         let Some(object) = self.get("pods", pod) else {
             return refuse(StatusCode::NOT_FOUND, "NotFound");
         };
-        if self.lost_nodes.contains_key(pod) {
+        if self.node_lost_since(pod).is_some() {
             return refuse(StatusCode::INTERNAL_SERVER_ERROR, "no route to host");
         }
         let wanted = parameter(query, "container").unwrap_or_else(|| "agent".to_owned());

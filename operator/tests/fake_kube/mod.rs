@@ -3,6 +3,7 @@
 //! connects to it over HTTP, and a test can interrupt any request.
 
 mod api;
+mod autoscaler;
 mod balancers;
 mod config;
 mod consul;
@@ -16,8 +17,10 @@ mod nodes;
 mod outages;
 mod resize;
 mod revisions;
+mod scheduler;
 mod security;
 mod services;
+mod volumes;
 pub(crate) mod watches;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -42,6 +45,7 @@ use tokio::sync::Notify;
 
 use crate::fake::{self, Fake};
 pub(crate) use api::merge;
+pub(crate) use autoscaler::Autoscaler;
 pub(crate) use config::{BAD_LEVEL, NEW_KEY, OLD_IMAGE, READ_ONLY, SERVER_KEY, TYPO};
 pub(crate) use daemon_set::Node;
 use faults::Fate;
@@ -71,8 +75,6 @@ pub(crate) struct World {
     pub(crate) now: Timestamp,
     /// The containers of each agent's pod, by its name.
     sandboxes: BTreeMap<String, kubelet::Sandbox>,
-    /// Since when a node is lost, by the name of its pod.
-    lost_nodes: BTreeMap<String, Timestamp>,
     pub(crate) nodes: nodes::Nodes,
     /// `FailedCreate` Events, by the UID of the workload and their message.
     failed_creates: BTreeMap<(String, String), Value>,
@@ -82,6 +84,8 @@ pub(crate) struct World {
     pub(crate) fails_next_transfer: bool,
     /// Time that an agent needs to load its state.
     pub(crate) load_seconds: i64,
+    /// If set, a webhook adds a readiness gate to new agent pods. The gate opens this long after the containers are ready.
+    pub(crate) gate_seconds: Option<i64>,
     /// Whether there is a node that fits every pod.
     pub(crate) has_spare_node: bool,
     /// Whether the nodes lack room for the pod of a Job.
@@ -199,12 +203,12 @@ impl FakeKube {
             agents: Fake::new(fake::desired(count(servers), count(clients))),
             now: controllers::START.parse().unwrap(),
             sandboxes: BTreeMap::new(),
-            lost_nodes: BTreeMap::new(),
             nodes: nodes::Nodes::default(),
             failed_creates: BTreeMap::new(),
             outages: BTreeMap::new(),
             fails_next_transfer: false,
             load_seconds: 0,
+            gate_seconds: None,
             has_spare_node: false,
             nodes_are_full: false,
             writes: Vec::new(),

@@ -64,6 +64,7 @@ impl World {
         };
         pod["metadata"]["name"] = json!(format!("{}-{ordinal}", name(set)));
         pod["metadata"]["labels"][HASH] = json!(revision);
+        pod["metadata"]["labels"]["statefulset.kubernetes.io/pod-name"] = json!(name(&pod));
         let image = &mut pod["spec"]["containers"][0]["image"];
         if self.admission == Admission::RewritesImages && *image != self.bad_image {
             *image = json!(format!("mirror/{}", image.as_str().unwrap_or_default()));
