@@ -249,6 +249,7 @@ async fn serve(
     let shutdown_delay = signals::shutdown_delay(variable)?;
     // Listen for signals first, so that a signal during startup cannot kill the process without cleanup.
     let mut signals = signals::listen(shutdown_delay)?;
+    let mut undelayed_signals = signals::listen(Duration::ZERO)?;
     if scratch::is_scratch(&reloader.current()) {
         scratch::stop_with_parent()?;
     }
@@ -300,9 +301,23 @@ async fn serve(
         reloader.reload_in_background().await;
     }
 
-    let code = run_until_exit(&node, &mut signals, &reloader, LEAVE_TIME_MAX).await;
+    let end_keep_alive = async {
+        until_stop_is_near(&node, &mut undelayed_signals).await;
+        api.end_keep_alive();
+        std::future::pending().await
+    };
+    let code = tokio::select! {
+        code = run_until_exit(&node, &mut signals, &reloader, LEAVE_TIME_MAX) => code,
+        never = end_keep_alive => never,
+    };
     watchdog.expect_exit(code);
-    api.close().await;
+
+    // The API closes first, because its last requests need the node. A leave shuts the node down itself.
+    api.close(&node).await;
+    let is_leave = matches!(*node.phase().borrow(), Phase::Leaving | Phase::Left);
+    if !is_leave {
+        node.shutdown().await;
+    }
     tracing::info!(target: "agent", code, "Exit code");
     Ok(code)
 }
@@ -344,13 +359,22 @@ async fn interrupted(signals: &mut mpsc::Receiver<Signal>) -> Option<Signal> {
     }
 }
 
+/// Waits until a signal tells the agent to stop, or until the node leaves or fails.
+async fn until_stop_is_near(node: &Node, signals: &mut mpsc::Receiver<Signal>) {
+    let mut phase = node.phase();
+    tokio::select! {
+        _ = interrupted(signals) => {}
+        _ = phase.wait_for(|phase| *phase != Phase::Running) => {}
+    }
+}
+
 impl Running for Node {
     async fn leave(&self) -> Result<(), node::Error> {
         Node::leave(self).await
     }
 
-    async fn stop(&self) {
-        Node::stop(self).await;
+    async fn prepare_to_stop(&self) {
+        Node::prepare_to_stop(self).await;
     }
 
     async fn ended(&self) -> Ended {
@@ -363,7 +387,7 @@ impl Running for Node {
                     return Ended::Left;
                 }
                 Phase::Failed(_) => return Ended::Failed,
-                Phase::Running | Phase::Leaving => {}
+                Phase::Running | Phase::Stopping | Phase::Leaving => {}
             }
             if phase.changed().await.is_err() {
                 tracing::error!(target: "agent", "stopping: the agent's main task has ended unexpectedly");

@@ -1,7 +1,5 @@
 //! Blocking queries and consistency modes: the query parameters that all reads share.
 
-use std::future::poll_fn;
-use std::task::Poll;
 use std::time::Duration;
 
 use futures::FutureExt as _;
@@ -123,12 +121,34 @@ impl Read {
         server: &'a Server<A>,
         query: &'a Query,
     ) -> impl Future<Output = Result<Found, node::Error>> + Send + 'a {
-        let found = server.api().find(query, &self.options, self.cache);
         if self.blocks() {
-            Either::Left(until_shutdown(server, found))
+            Either::Left(Box::pin(self.find_until_shutdown(server, query)))
         } else {
-            Either::Right(found)
+            Either::Right(server.api().find(query, &self.options, self.cache))
         }
+    }
+
+    /// Runs a blocking query. The shutdown ends its wait like a timeout, also if the query waits at another agent.
+    async fn find_until_shutdown<A: Api>(
+        &self,
+        server: &Server<A>,
+        query: &Query,
+    ) -> Result<Found, node::Error> {
+        tokio::select! {
+            biased;
+            found = server.api().find(query, &self.options, self.cache) => return found,
+            () = server.shutdown().cancelled() => {}
+        }
+
+        // Boxed, so that it takes no memory during the wait.
+        Box::pin(async {
+            let options = ReadOptions {
+                wait: Duration::ZERO,
+                ..self.options.clone()
+            };
+            server.api().find(query, &options, self.cache).await
+        })
+        .await
     }
 
     /// Builds the response headers for a result with this index.
@@ -178,11 +198,12 @@ pub(super) fn read<'s, A: Api>(
         Err(error) => return Either::Right(Either::Left(ready(Err(error)))),
     };
 
-    if read.cache.is_some() {
+    if read.cache.is_some() || read.blocks() {
         return Either::Right(Either::Right(Box::pin(async move {
             let found = read.find(server, &query).await?;
             let headers = read.headers(server, &found, found.index(&query));
-            let reply = found.reply(&query).await;
+            // Boxed, so that it takes no memory while a blocking query waits.
+            let reply = Box::pin(found.reply(&query)).await;
             Ok((
                 translated(server, reply.answer),
                 headers.filtered(server, reply.filtered),
@@ -190,16 +211,9 @@ pub(super) fn read<'s, A: Api>(
         })));
     }
 
-    let blocks = read.blocks();
     let has_effective = read.has_effective;
     let consistency = read.consistency();
     let reply = server.api().read(query, read.options);
-    let reply = if blocks {
-        Either::Left(until_shutdown(server, reply))
-    } else {
-        Either::Right(reply)
-    };
-
     Either::Left(reply.map(move |reply| {
         let reply = reply?;
         let headers = Headers {
@@ -254,27 +268,6 @@ pub(super) async fn read_or_last_known<A: Api>(
     let headers = cached.headers(server, &found, found.index(&query));
     let reply = found.reply(&query).await;
     Ok((reply.answer, headers.filtered(server, reply.filtered)))
-}
-
-/// Waits for a reply, but fails when shutdown begins, because a query may block for minutes.
-///
-/// Not an `async fn`, which would store the future twice while it waits.
-fn until_shutdown<'s, A: Api, T, F>(
-    server: &'s Server<A>,
-    reply: F,
-) -> impl Future<Output = Result<T, node::Error>> + Send + use<'s, A, T, F>
-where
-    F: Future<Output = Result<T, node::Error>> + Send,
-{
-    let mut reply = Box::pin(reply);
-    let mut stopped = Box::pin(server.shutdown().cancelled());
-    poll_fn(move |context| match reply.as_mut().poll(context) {
-        Poll::Ready(reply) => Poll::Ready(reply),
-        Poll::Pending => {
-            let stopped = stopped.as_mut().poll(context);
-            stopped.map(|()| Err(node::Error::ShuttingDown))
-        }
-    })
 }
 
 /// Refuses `?ns=` and `?partition=`, which need Consul Enterprise.

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::FutureExt as _;
@@ -77,7 +78,7 @@ pub struct Parts<A> {
     pub metrics: Arc<Metrics>,
     /// The process that runs the node.
     pub process: Arc<dyn Process>,
-    /// Stops the listeners first, and then the requests.
+    /// Closes the listeners, answers the blocking queries, and ends each connection after its response.
     pub shutdown: CancellationToken,
 }
 
@@ -98,6 +99,9 @@ struct ServerContext {
     metrics: Arc<Metrics>,
     process: Arc<dyn Process>,
     shutdown: CancellationToken,
+    /// See [`Server::end_keep_alive`].
+    keeps_alive: AtomicBool,
+    connections: TaskTracker,
     auditor: Option<Arc<Auditor>>,
     seats: ConnectionLimit,
     questions: Questions,
@@ -152,6 +156,8 @@ impl<A: Api> Server<A> {
                 metrics,
                 process,
                 shutdown,
+                keeps_alive: AtomicBool::new(true),
+                connections: TaskTracker::new(),
                 seats: ConnectionLimit::new(MAX_CONNECTIONS),
                 questions: Questions::default(),
                 digests: Digests::default(),
@@ -225,7 +231,7 @@ impl<A: Api> Server<A> {
     /// Serves a listener until the shutdown, then waits a bounded time for its requests to finish.
     pub async fn serve(self: Arc<Self>, mut listener: Box<dyn Listener>) {
         let shutdown = self.context.shutdown.clone();
-        let connections = TaskTracker::new();
+        let connections = &self.context.connections;
         loop {
             let accepted = tokio::select! {
                 biased;
@@ -248,8 +254,24 @@ impl<A: Api> Server<A> {
             }
         }
         drop(listener);
-        connections.close();
-        connections.wait().await;
+        self.connections_closed().await;
+    }
+
+    /// Waits until no connection is open.
+    pub async fn connections_closed(&self) {
+        self.context.connections.close();
+        self.context.connections.wait().await;
+    }
+
+    /// Sends `Connection: close` with every further response, because the agent will stop soon. A client that has read this
+    /// header sends its next request on a new connection, so that the request cannot cross with the end of the old one.
+    pub fn end_keep_alive(&self) {
+        self.context.keeps_alive.store(false, Ordering::Relaxed);
+    }
+
+    /// Whether a connection may stay open after a response.
+    fn keeps_alive(&self) -> bool {
+        self.context.keeps_alive.load(Ordering::Relaxed) && !self.context.shutdown.is_cancelled()
     }
 
     /// Counts a new connection; `None` if this client, or all clients together, have reached the limit.

@@ -92,6 +92,8 @@ use agent_tls::Tls;
 pub enum Phase {
     /// The node is running.
     Running,
+    /// The node is about to stop without leaving the cluster, and answers its last requests.
+    Stopping,
     /// A graceful leave is in progress.
     Leaving,
     /// The node has left the cluster: the process exits with code 0.

@@ -28,9 +28,11 @@ use crate::{BUILD_DATE, REVISION, VERSION, dns, grpc};
 use agent_env::connection_limit::{LimitedListener, Protocol, refuse};
 use agent_env::{Env, Listener};
 
-/// Time allowed for in-flight responses after the node has stopped, such as the response to the leave request. Blocking queries
-/// and log streams are cut off.
-const CLOSE_TIME_MAX: Duration = Duration::from_secs(1);
+/// Time allowed for the last responses after the listeners have closed.
+const CLOSE_TIME_MAX: Duration = Duration::from_secs(2);
+
+/// Time allowed for writing the last records of the audit log.
+const FLUSH_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// The response of a server that waits to heal.
 const DAMAGED_RESPONSE: &str = "HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\nContent-Type: text/plain\r\nContent-Length: 106\r\n\r\n\
@@ -48,7 +50,10 @@ pub(super) struct Bound {
 /// The running API.
 pub(super) struct Api {
     shutdown: CancellationToken,
-    task: JoinHandle<()>,
+    http: Arc<Server<Node>>,
+    /// The task that owns the HTTP listeners. Connections have their own tasks.
+    listeners: JoinHandle<()>,
+    grpc: JoinHandle<()>,
     dns: JoinHandle<()>,
     members: JoinHandle<()>,
     /// The task that pushes metrics, if a metrics sink is configured.
@@ -179,12 +184,13 @@ impl Bound {
             Box::new(https) as Box<dyn Listener>
         });
         let listeners = self.http.into_iter().chain(secured).chain([own_listener]);
-        let http = server.run(listeners.collect());
-        let task = tokio::spawn(join(http, OptionFuture::from(grpc)).map(drop));
+        let listeners = tokio::spawn(Arc::clone(&server).run(listeners.collect()));
 
         Api {
             shutdown,
-            task,
+            http: server,
+            listeners,
+            grpc: tokio::spawn(OptionFuture::from(grpc).map(drop)),
             dns,
             members,
             push,
@@ -195,24 +201,35 @@ impl Bound {
 }
 
 impl Api {
-    /// Stops accepting requests and waits up to [`CLOSE_TIME_MAX`] for the running ones.
-    pub(super) async fn close(self) {
+    /// Makes HTTP clients use a new connection for each request, which a load balancer can send to another agent.
+    pub(super) fn end_keep_alive(&self) {
+        self.http.end_keep_alive();
+    }
+
+    /// Stops accepting requests, answers the blocking queries, and waits up to [`CLOSE_TIME_MAX`] for the running requests.
+    pub(super) async fn close(self, node: &Node) {
         // Stop the watches first, because their handlers may still need the API.
         self.watches.stop().await;
+
+        // Close the listeners before the blocking queries end. A watcher reconnects at once, and closing a listener resets the
+        // connections in its backlog.
+        self.end_keep_alive();
+        self.listeners.abort();
+        let _aborted = self.listeners.await;
+        node.end_blocking_queries();
         self.shutdown.cancel();
-        let task = self.task.abort_handle();
+
         self.dns.abort();
         self.members.abort();
         self.push.iter().for_each(JoinHandle::abort);
-        if tokio::time::timeout(CLOSE_TIME_MAX, self.task)
-            .await
-            .is_err()
-        {
+        let grpc = self.grpc.abort_handle();
+        let closed = join(self.http.connections_closed(), self.grpc);
+        if tokio::time::timeout(CLOSE_TIME_MAX, closed).await.is_err() {
             tracing::debug!(target: "http", "some requests were aborted");
-            task.abort();
+            grpc.abort();
         }
         if let Some(audit) = self.audit {
-            audit.flush(CLOSE_TIME_MAX).await;
+            audit.flush(FLUSH_TIME_MAX).await;
         }
     }
 }

@@ -10,7 +10,7 @@ use super::LEAVE_TIME_MAX;
 use super::signals::Action;
 use crate::config::Config;
 
-/// Timeout for stopping the agent. The shutdown steps have their own timeouts, which add up to 7 s. Waits for Raft or the disk
+/// Timeout for stopping the agent. The shutdown steps have their own timeouts, which add up to 8 s. Waits for Raft or the disk
 /// have none.
 pub(super) const STOP_TIME_MAX: Duration = Duration::from_secs(10);
 

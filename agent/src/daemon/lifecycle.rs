@@ -22,8 +22,8 @@ pub(super) enum Ended {
 pub(super) trait Running {
     /// Leaves gracefully, and returns when the leave is complete.
     fn leave(&self) -> impl Future<Output = Result<(), node::Error>>;
-    /// Stops without leaving the cluster.
-    fn stop(&self) -> impl Future<Output = ()>;
+    /// Prepares to stop without leaving the cluster. The node still answers requests afterwards.
+    fn prepare_to_stop(&self) -> impl Future<Output = ()>;
     /// Waits until the node has ended by itself.
     fn ended(&self) -> impl Future<Output = Ended>;
 }
@@ -44,7 +44,7 @@ pub(super) async fn run_until_exit(
                 match ended {
                     Ended::Left => break 0,
                     Ended::Failed => {
-                        node.stop().await;
+                        node.prepare_to_stop().await;
                         break 1;
                     }
                 }
@@ -62,7 +62,7 @@ pub(super) async fn run_until_exit(
             Action::Reload => reloader.reload_in_background().await,
             Action::Stop => {
                 service_manager.stopping();
-                node.stop().await;
+                node.prepare_to_stop().await;
                 break 1;
             }
             Action::ExitNow => break 1,

@@ -93,7 +93,7 @@ impl Running for Fake {
         end.expect("the test says how the leave ends")
     }
 
-    async fn stop(&self) {
+    async fn prepare_to_stop(&self) {
         self.asked.lock().push("stop");
     }
 

@@ -209,7 +209,7 @@ impl Shared {
         let action = match *agent.node.phase().borrow() {
             Phase::Running => return,
             Phase::Leaving => Action::GracefulLeave,
-            Phase::Left | Phase::Failed(_) => Action::Stop,
+            Phase::Stopping | Phase::Left | Phase::Failed(_) => Action::Stop,
         };
         let limit = time_limit(action, &agent.reloader.current());
         self.limit_to(limit.map(|limit| limit + agent.node.linger_time()));

@@ -238,7 +238,7 @@ impl Host {
         *self.requests.borrow_mut() = Some(sender);
         loop {
             match &*phase.borrow_and_update() {
-                Phase::Running | Phase::Leaving => {}
+                Phase::Running | Phase::Stopping | Phase::Leaving => {}
                 Phase::Left => break,
                 Phase::Failed(why) => return Err(why.clone().into()),
             }

@@ -1,5 +1,7 @@
 //! `/v1/connect/ca` and `/v1/agent/connect`: CA roots, leaf certificates and authorization of mesh connections.
 
+use std::time::Duration;
+
 use hyper::StatusCode;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json};
@@ -305,10 +307,14 @@ pub(crate) async fn leaf<A: Api>(
     let service = named(service, "Missing service name")?;
 
     let (min_index, time) = wait(server.settings(), server.random(), params, false)?;
+    let api = server.api();
+    let leaf_within = |time| api.leaf(server.permissions(), &service, min_index, time);
     let (leaf, known) = tokio::select! {
         biased;
-        found = server.api().leaf(server.permissions(), &service, min_index, time) => found?,
-        () = server.shutdown().cancelled() => return Err(agent_node::Error::ShuttingDown.into()),
+        found = leaf_within(time) => found?,
+        () = server.shutdown().cancelled(), if min_index > 0 => {
+            leaf_within(Duration::ZERO).await?
+        }
     };
     if min_index > 0 {
         let after_wait = server.with_current_permissions().await?;

@@ -12,7 +12,6 @@ use crate::request::{Params, Request};
 use crate::response::{Response, Value};
 use crate::{Api, Server};
 use agent_gossip::UserEvent;
-use agent_node as node;
 use agent_node::recent_events as events;
 
 /// An event in Consul's JSON.
@@ -84,15 +83,16 @@ pub(crate) async fn list<A: Api>(server: &Server<A>, request: &Request) -> Resul
         let server = after_wait.as_ref().unwrap_or(server);
         changes.mark_unchanged();
         let (shown, now) = list_response(server, params);
+        let has_ended = timeout.is_elapsed() || server.shutdown().is_cancelled();
         // The index is derived from an event ID and is not monotonic, so any different index means a change.
-        if index == 0 || now != index || timeout.is_elapsed() {
+        if index == 0 || now != index || has_ended {
             return Ok(shown);
         }
         tokio::select! {
             biased;
             // Cannot fail: the sender belongs to the node, which outlives this request.
             _ = changes.changed() => {}
-            () = server.shutdown().cancelled() => return Err(node::Error::ShuttingDown.into()),
+            () = server.shutdown().cancelled() => {}
             () = &mut timeout => {}
         }
         after_wait = Some(server.with_current_permissions().await?);

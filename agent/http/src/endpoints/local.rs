@@ -110,7 +110,8 @@ pub(crate) async fn service<A: Api>(
         let central = CentralConfig::of(server, &own).await;
         let row = central.merged(&own);
         let hash = content_hash(&row);
-        if known != Some(&hash) || end.is_elapsed() || wait.is_zero() {
+        let has_ended = end.is_elapsed() || wait.is_zero() || server.shutdown().is_cancelled();
+        if known != Some(&hash) || has_ended {
             let mut shown = AgentService::of(&row, server.settings());
             shown.set_hash(&hash);
             let mut response = server.json(params, &shown);
@@ -122,7 +123,7 @@ pub(crate) async fn service<A: Api>(
             () = &mut end => {}
             _ = version.changed() => {}
             () = central.changed(server) => {}
-            () = server.shutdown().cancelled() => return Err(agent_node::Error::ShuttingDown.into()),
+            () = server.shutdown().cancelled() => {}
         }
         after_wait = Some(server.with_current_permissions().await?);
     }

@@ -12,7 +12,7 @@ use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream as BoxedStream;
 use hyper::Method;
-use tokio::time::{Instant, Sleep, sleep, sleep_until, timeout};
+use tokio::time::{Instant, Sleep, sleep, sleep_until, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::gzip;
@@ -30,6 +30,10 @@ const HEAD_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// How long requests may continue after the shutdown began.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long a connection must have been idle before the shutdown closes it. A client that has just connected, or has just read a
+/// response, is probably sending a request.
+const SHUTDOWN_IDLE_TIME: Duration = Duration::from_millis(250);
 
 /// How much of a refused body is read before the connection is closed: eight times the largest value.
 ///
@@ -90,12 +94,19 @@ async fn requests<A: Api>(
     let mut stopped = pin!(shutdown.cancelled());
     let mut idle = pin!(IdleTimer::new(HEAD_TIMEOUT));
     loop {
-        idle.as_mut().restart();
-        let head = tokio::select! {
-            biased;
-            head = http1.head() => head?,
-            () = idle.as_mut().expired() => return Err(io::ErrorKind::TimedOut.into()),
-            () = stopped.as_mut() => return Ok(()),
+        let head = if shutdown.is_cancelled() {
+            let end = idle.since + SHUTDOWN_IDLE_TIME;
+            match Box::pin(timeout_at(end, http1.head())).await {
+                Ok(head) => head?,
+                Err(_) => return Ok(()),
+            }
+        } else {
+            tokio::select! {
+                biased;
+                head = http1.head() => head?,
+                () = idle.as_mut().expired() => return Err(io::ErrorKind::TimedOut.into()),
+                () = stopped.as_mut() => continue,
+            }
         };
         let head = match head {
             Ok(Some(head)) => head,
@@ -126,7 +137,7 @@ async fn requests<A: Api>(
         }
 
         let must_end =
-            shutdown.is_cancelled() || http1.tls_changes() != server.process().tls_changes();
+            !server.keeps_alive() || http1.tls_changes() != server.process().tls_changes();
         let framing = Framing {
             http10,
             keep_alive: asked && !must_end && !(http10 && is_stream(&response)),
@@ -143,6 +154,7 @@ async fn requests<A: Api>(
         if !http1.has_read_body() && !skip_body(http1).await {
             return linger(http1).await;
         }
+        idle.as_mut().restart();
     }
 }
 

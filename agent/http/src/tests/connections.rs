@@ -167,9 +167,9 @@ async fn connections_are_limited_per_client() {
 }
 
 #[tokio::test]
-async fn a_shutdown_ends_blocked_queries_and_then_the_server() {
+async fn a_shutdown_answers_blocking_queries_and_then_ends_the_server() {
     let bench = TestServer::new();
-    let blocked = async { bench.get("/v1/kv/a?index=99").await };
+    let blocked = async { bench.get("/v1/catalog/services?index=99").await };
     let shutdown = async {
         while bench.fake.shared.waiting() == 0 {
             tokio::task::yield_now().await;
@@ -177,9 +177,26 @@ async fn a_shutdown_ends_blocked_queries_and_then_the_server() {
         bench.shutdown.cancel();
     };
     let (got, ()) = tokio::join!(blocked, shutdown);
-    got.is(500, "agent is shutting down");
+    assert_eq!(got.status, 200);
     bench.served.await.unwrap();
     assert_eq!(bench.fake.shared.waiting(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shutdown_answers_a_request_that_closely_follows_a_response() {
+    let bench = TestServer::new();
+    let request = b"GET /v1/status/leader HTTP/1.1\r\nHost: x\r\n\r\n";
+    let mut stream = bench.connect();
+    stream.write_all(request).await.unwrap();
+    assert_ne!(stream.read(&mut [0; 4096]).await.unwrap(), 0);
+
+    bench.shutdown.cancel();
+    tokio::time::sleep(Duration::from_millis(100)).await;
+    stream.write_all(request).await.unwrap();
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await.unwrap();
+    assert!(response.starts_with("HTTP/1.1 200"), "{response}");
+    assert!(response.contains("Connection: close"), "{response}");
 }
 
 #[tokio::test]

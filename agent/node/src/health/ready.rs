@@ -14,6 +14,7 @@ impl Health {
     pub fn not_ready(&self) -> Option<String> {
         match &*self.phase.borrow() {
             Phase::Running => {}
+            Phase::Stopping => return Some("the agent is stopping".to_owned()),
             Phase::Leaving | Phase::Left => return Some(LEAVING.to_owned()),
             Phase::Failed(why) => return Some(why.clone()),
         }

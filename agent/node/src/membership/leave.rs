@@ -46,14 +46,7 @@ impl Node {
     /// Leaves gracefully, and returns when the leave is complete. The process then exits with code 0.
     pub fn leave(&self) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move {
-            let is_first = self.inner.phase.send_if_modified(|phase| {
-                let is_running = *phase == Phase::Running;
-                if is_running {
-                    *phase = Phase::Leaving;
-                }
-                is_running
-            });
-            if !is_first {
+            if !self.stop_running(Phase::Leaving) {
                 // Another call has started the leave: wait for its end.
                 let mut phase = self.inner.phase.subscribe();
                 let end = phase
@@ -87,10 +80,16 @@ impl Node {
         })
     }
 
-    /// Stops for a restart, without leaving the cluster, so the set of voters stays the same. A leader transfers leadership
-    /// first. Otherwise the other servers would notice its absence only after an election timeout, which would account for most
-    /// of the leaderless time during a restart.
+    /// Stops for a restart, without leaving the cluster, so the set of voters stays the same.
     pub async fn stop(&self) {
+        self.prepare_to_stop().await;
+        self.shutdown().await;
+    }
+
+    /// The first step of [`Node::stop`], after which the node still answers requests. A leader transfers leadership. Otherwise
+    /// the other servers would notice its absence only after an election timeout, which would account for most of the leaderless
+    /// time during a restart.
+    pub async fn prepare_to_stop(&self) {
         if let Some(server) = &self.inner.server {
             let has_led = server.consensus.status().is_leader();
             let transferred = timeout(TRANSFER_TIMEOUT, server.transfer_leadership()).await;
@@ -108,7 +107,22 @@ impl Node {
                 lan.announce_tag(STOPPED_TAG, stopped_ms).await;
             }
         }
-        self.shutdown().await;
+    }
+
+    /// Answers the blocking queries that wait for this server's state, as if their wait time had ended. A leave does so itself.
+    pub fn end_blocking_queries(&self) {
+        self.stop_running(Phase::Stopping);
+    }
+
+    /// Enters the phase `next` if the node is running, and returns whether it was.
+    fn stop_running(&self, next: Phase) -> bool {
+        self.inner.phase.send_if_modified(|phase| {
+            let is_running = *phase == Phase::Running;
+            if is_running {
+                *phase = next;
+            }
+            is_running
+        })
     }
 
     /// Leaves the WAN pool. This comes first, so that other datacenters send no more requests here.

@@ -17,6 +17,10 @@ use agent_raft as raft;
 use agent_rpc::{Answer, Request, Response};
 use agent_state::{Query, WriteId};
 
+/// Maximum wait of a blocking query that arrives while this server leaves or stops. Without any wait, a caller that returns to
+/// this server would spin.
+const LAST_WAIT_MAX: Duration = Duration::from_secs(1);
+
 impl Server {
     pub(crate) fn leads(&self) -> bool {
         self.consensus.leads()
@@ -164,6 +168,11 @@ impl Server {
         query: &Query,
         options: &ReadOptions,
     ) -> Result<Found, Error> {
+        if options.min_index > 0 && *self.phase.borrow() != Phase::Running {
+            // The other node then sends its blocking query to another server.
+            return Err(Error::ShuttingDown);
+        }
+
         let until = Instant::now() + options.wait;
         if options.consistency == Consistency::Stale {
             let reply = self.read_stale(caller, query, options, until).await;
@@ -204,7 +213,7 @@ impl Server {
     }
 
     /// Waits until the query's index is above `min_index`. Also succeeds without a change at `until`, or earlier if this server
-    /// starts leaving.
+    /// leaves or stops.
     ///
     /// # Errors
     /// Immediately, if the caller lacks the permission.
@@ -224,12 +233,19 @@ impl Server {
             self.check_query(caller, query)?;
             Either::Right(Box::pin(self.changed(caller, query, options.min_index)))
         };
+
         let mut phase = self.phase.clone();
+        let is_running = *phase.borrow_and_update() == Phase::Running;
+        let until = if is_running {
+            until
+        } else {
+            until.min(Instant::now() + LAST_WAIT_MAX)
+        };
         tokio::select! {
             biased;
             () = changed => {}
             () = tokio::time::sleep_until(until) => {}
-            _ = phase.wait_for(|phase| *phase != Phase::Running) => {}
+            _ = phase.changed() => {}
         }
         Ok(())
     }
