@@ -137,6 +137,7 @@ api_of_node! {
     fn initial_token(&self) -> Option<AclToken>;
     fn announced_primary(&self) -> Option<String>, in membership;
     fn has_acls(&self) -> bool;
+    fn has_deleted_token(&self) -> bool;
     fn inherits_policy(&self) -> bool;
     fn inherits_intention_policy(&self) -> bool;
     fn pools(&self) -> Members, in membership;

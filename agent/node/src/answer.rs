@@ -115,6 +115,17 @@ impl Node {
             node.route().fetch_primary_token_for(inner).await;
         }
 
+        // A write needs no such wait, because only the leader checks it.
+        if let Some(secret) = request.token_to_resolve()
+            && !matches!(request.unwrapped().1, part_of_write!())
+            && self
+                .server()
+                .is_some_and(|server| server.lacks_token(secret))
+        {
+            let node = self.with_caller(Caller::Token(secret.into()));
+            node.route().catch_up_for_token().await;
+        }
+
         let (caller, request) = match request {
             Request::WithToken { token, request } => (Caller::Token(token.0.into()), *request),
             // A leaving server uses this to check whether it was removed. The Raft configuration needs no token, because gossip

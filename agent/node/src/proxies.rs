@@ -203,7 +203,7 @@ impl Proxies {
         if server.consensus.state_age().is_none() {
             return Err(Error::NoLeader);
         }
-        route.fetch_primary_token().await;
+        route.load_token().await;
         let store = server.shared.load();
         let permissions = server.permissions(&store, &route.scope.caller)?;
         if store.is_large(&Query::NodeInfos { node: None }) {

@@ -30,6 +30,7 @@ mod forwarded;
 pub(super) mod found;
 mod leader_hint;
 mod local_shortage;
+mod new_token;
 mod prepared_search;
 mod read;
 mod read_index;
@@ -48,6 +49,7 @@ pub(super) use cut_off::{
 };
 use forwarded::ForwardedReads;
 use leader_hint::LeaderHint;
+pub(super) use new_token::UnknownTokens;
 pub(super) use read::read_answer;
 pub(super) use read_index::ReadIndexes;
 pub(super) use routing::Routed;
@@ -394,7 +396,7 @@ impl<'a> Route<'a> {
     /// The Raft configuration, and the log index at which it was set.
     pub async fn raft_configuration(self, stale: bool) -> Result<(Vec<RaftServer>, u64), Error> {
         self.check_rate_limit(|| Operation::RAFT_CONFIGURATION)?;
-        self.fetch_primary_token().await;
+        self.load_token().await;
         let deadline = Instant::now() + CALL_TIMEOUT;
         let answer = match (&self.scope.remote_datacenter, self.server()) {
             (Some(datacenter), _) => {

@@ -66,6 +66,8 @@ pub(crate) struct Server {
     pub(super) logins: security::login::Logins,
     /// Reads that this server answers as a follower.
     pub(super) read_indexes: Arc<route::ReadIndexes>,
+    /// Requests that wait until this server has their token.
+    pub(super) unknown_tokens: route::UnknownTokens,
     /// Ends blocking queries when this server is cut off from the leader.
     pub(super) leaderless_since: route::LeaderlessSince,
     /// The size of the state, while this server leads.
@@ -113,6 +115,7 @@ impl Server {
             replication_problems: watch::Sender::default(),
             logins: Default::default(),
             read_indexes: Default::default(),
+            unknown_tokens: Default::default(),
             leaderless_since: Default::default(),
             quota: Default::default(),
             state_check: Default::default(),

@@ -342,8 +342,9 @@ impl<A: Api> Server<A> {
         // A server agent can resolve the token locally, so it checks the token before each line. A line never waits for a lookup,
         // because the log matters most during an outage.
         let lines = lines.take_while(move |_| {
-            let is_denied =
-                server.settings().server && server.is_denied(route).now_or_never() == Some(true);
+            let is_denied = server.settings().server
+                && (server.api().has_deleted_token()
+                    || server.is_denied(route).now_or_never() == Some(true));
             std::future::ready(!is_denied)
         });
         let server = self.for_datacenter(self.datacenter());

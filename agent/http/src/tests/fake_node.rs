@@ -92,6 +92,10 @@ impl Api for Arc<FakeNode> {
         self.silent.load(Ordering::Relaxed)
     }
 
+    fn has_deleted_token(&self) -> bool {
+        false
+    }
+
     fn has_acls(&self) -> bool {
         false
     }

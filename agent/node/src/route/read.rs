@@ -84,7 +84,16 @@ impl<'a> Route<'a> {
         if self.lacks_primary_token() {
             return None;
         }
-        server.read_at_once(&self.scope.caller, query, options)
+        match server.read_at_once(&self.scope.caller, query, options)? {
+            // Only the leader is sure to have a new token.
+            Err(error)
+                if options.consistency == Consistency::Stale
+                    && (error.is_unknown_token() || error == Error::NoLeader) =>
+            {
+                None
+            }
+            found => Some(found),
+        }
     }
 
     #[expect(
@@ -118,12 +127,12 @@ impl<'a> Route<'a> {
                 .await;
             }
 
-            if options.consistency == Consistency::Stale
-                && let Some(found) = server
-                    .read_stale(&self.scope.caller, query, options, until)
-                    .await
-            {
-                return found;
+            if options.consistency == Consistency::Stale {
+                self.catch_up_for_token().await;
+                let caller = &self.scope.caller;
+                if let Some(found) = server.read_stale(caller, query, options, until).await {
+                    return found;
+                }
             }
 
             self.router

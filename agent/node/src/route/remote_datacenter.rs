@@ -75,6 +75,8 @@ impl Route<'_> {
         request: &(impl Fn() -> Request + Sync),
         deadline: Instant,
     ) -> Result<Answer, Error> {
+        // Only a server that has the token can tell that it is local.
+        self.catch_up_for_token().await;
         let sender = self.without_local_token();
         let mut attempts = Attempts::new(self.with(&sender), deadline);
         let mut lacks_path = false;

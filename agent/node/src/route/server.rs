@@ -209,7 +209,10 @@ impl Server {
             Err(error) => return Some(Err(error)),
         }
         let age = self.fresh_contact(options)?;
-        Some(self.found(caller, query, age))
+        match self.found(caller, query, age) {
+            Err(Error::NoLeader) if self.is_behind() => None,
+            found => Some(found),
+        }
     }
 
     /// Waits until the query's index is above `min_index`. Also succeeds without a change at `until`, or earlier if this server

@@ -121,7 +121,7 @@ impl Route<'_> {
             return self.save_in_datacenter(datacenter, stale).await;
         }
 
-        self.fetch_primary_token().await;
+        self.load_token().await;
         if let Some(server) = self.server()
             && (server.leads() || stale && server.has_state())
         {

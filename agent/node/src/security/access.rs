@@ -241,6 +241,14 @@ impl Node {
             Caller::Token(_) => Permissions::Unresolved,
         }
     }
+
+    /// Whether this server has deleted a token that it has accepted before. Unlike [`Node::permissions`], this does not wait in
+    /// case the token is new. False on a client.
+    pub fn has_deleted_token(&self) -> bool {
+        let secret = self.scope.caller.secret();
+        let is_missing = |server: &Server| server.lacks_token(secret) && !server.is_behind();
+        self.server().is_some_and(is_missing) && !self.tokens().is_recovery(secret)
+    }
 }
 
 impl Server {
@@ -287,10 +295,21 @@ impl Server {
     /// Converts a denial to [`Error::NoLeader`] if this server has not caught up with a leader. Only a server that has caught up
     /// may report a token as unknown (safety rule 15).
     fn unless_behind(&self, denied: Denied) -> Error {
-        match self.consensus.state_age() {
-            Some(_) => denied.into(),
-            None => Error::NoLeader,
+        if self.is_behind() {
+            Error::NoLeader
+        } else {
+            denied.into()
         }
+    }
+
+    /// Whether this server resolves tokens from its own state, and has none with this secret.
+    pub(crate) fn lacks_token(&self, secret: &str) -> bool {
+        let Some(authorizer) = &self.authorizer else {
+            return false;
+        };
+        let store = self.shared.load();
+        let acl = store.acl();
+        !secret.is_empty() && !authorizer.asks_primary(acl) && acl.token_of(secret).is_none()
     }
 
     /// Answers [`Request::TokenRules`].

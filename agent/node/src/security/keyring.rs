@@ -49,6 +49,7 @@ impl Node {
             op: op.clone(),
             own_only,
         };
+        self.route().load_token().await;
         server.check_request(&self.scope.caller, &request)?;
         if matches!(op, KeyringOp::List | KeyringOp::Install(_)) {
             return Ok(self.ask_all(&op, own_only).await);

@@ -112,12 +112,11 @@ impl TokenResolver {
         match route.server() {
             Some(server) => {
                 route.fetch_primary_token().await;
-                if server.consensus.state_age().is_none() {
-                    return Box::pin(self.resolve_while_behind(route, server, secret))
-                        .await
-                        .map(Permissions::Token);
+                let own = server.timed_permissions(&server.shared.load(), &route.scope.caller);
+                if own.is_ok() {
+                    return own;
                 }
-                server.timed_permissions(&server.shared.load(), &route.scope.caller)
+                Box::pin(self.resolve_unknown(route, server, secret)).await
             }
             None => {
                 let started = Instant::now();
@@ -203,18 +202,21 @@ impl TokenResolver {
         self.cache.keep(secret, None);
     }
 
-    /// Resolves a token on a server that has not caught up with a leader, and so cannot conclude that a token does not exist.
-    async fn resolve_while_behind(
+    /// Resolves a token that this server has not found. A server that is behind cannot conclude that the token does not exist, and
+    /// asks the other servers.
+    async fn resolve_unknown(
         &self,
         route: Route<'_>,
         server: &Server,
         secret: &str,
-    ) -> Result<SharedResolvedToken, Error> {
-        if let Ok(Permissions::Token(holder)) =
-            server.permissions(&server.shared.load(), &route.scope.caller)
-        {
-            return Ok(holder);
+    ) -> Result<Permissions, Error> {
+        route.catch_up_for_token().await;
+        let is_behind = server.is_behind();
+        let own = server.permissions(&server.shared.load(), &route.scope.caller);
+        if own.is_ok() || !is_behind {
+            return own;
         }
+
         let request = call::TokenRules {
             secret: Secret(secret.to_owned()),
         };
@@ -222,7 +224,7 @@ impl TokenResolver {
         match route.with(&agent).call_once(request, RESOLVE_TIME_MAX).await {
             Ok(granted) => {
                 let resolver = new_resolver(&self.config.acl, &self.config.datacenter);
-                Ok(Arc::new(resolver.compile(&granted)?))
+                Ok(Permissions::Token(Arc::new(resolver.compile(&granted)?)))
             }
             Err(denied @ Error::Denied(_)) => Err(denied),
             Err(_) => Err(Error::Denied(
