@@ -116,7 +116,7 @@ pub fn read(job: Option<&Job>, pods: &[Pod], job_owner: &str) -> JobStatus {
         let report = pods
             .iter()
             .rev()
-            .find_map(|pod| parse_report(termination_message(pod)?));
+            .find_map(|pod| serde_json::from_str(termination_message(pod)?).ok());
         return JobStatus::Succeeded { uid, report };
     }
 
@@ -260,42 +260,6 @@ pub fn is_finished(job: &Job) -> bool {
     condition(job, "Complete").is_some() || condition(job, "Failed").is_some()
 }
 
-/// Parses the agent's report. Agents of release 0.1.0 write reports that the kubelet truncates. The complete part of a truncated
-/// report is accepted if it has the checksum, which comes after the index and the size.
-fn parse_report(text: &str) -> Option<Report> {
-    if let Ok(report) = serde_json::from_str(text) {
-        return Some(report);
-    }
-    let report: Report = serde_json::from_str(&close_cut_json(text)?).ok()?;
-    (!report.sha256.is_empty()).then_some(report)
-}
-
-/// Repairs truncated JSON by cutting it at its last comma and closing its brackets. The text after that comma may be incomplete.
-fn close_cut_json(text: &str) -> Option<String> {
-    let mut brackets = Vec::new();
-    let mut last_comma = None;
-    let mut in_string = false;
-    let mut is_escaped = false;
-    for (at, c) in text.char_indices() {
-        match c {
-            _ if is_escaped => is_escaped = false,
-            '\\' if in_string => is_escaped = true,
-            '"' => in_string = !in_string,
-            _ if in_string => {}
-            '{' => brackets.push('}'),
-            '[' => brackets.push(']'),
-            '}' | ']' => {
-                brackets.pop();
-            }
-            ',' => last_comma = Some((at, brackets.clone())),
-            _ => {}
-        }
-    }
-    let (end, brackets) = last_comma?;
-    let closing: String = brackets.iter().rev().collect();
-    Some(format!("{}{closing}", text.get(..end)?))
-}
-
 /// How the agent's container ended. The platform may have added others to the pod.
 fn terminated(pod: &Pod) -> Option<&ContainerStateTerminated> {
     let statuses = pod.status.as_ref()?.container_statuses.as_ref()?;
@@ -367,8 +331,6 @@ fn problem(pod: &Pod) -> Option<String> {
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use std::collections::BTreeSet;
-
     use serde_json::{Value, json};
 
     use super::*;
@@ -403,43 +365,6 @@ pub(crate) mod tests {
         match read(Some(&job(json!({}))), pods, "owner") {
             JobStatus::Running { problem, .. } => problem,
             other => panic!("{other:?}"),
-        }
-    }
-
-    /// Uses a report as release 0.1.0 writes it, whose lists of names exceed the size limit.
-    #[test]
-    fn truncated_termination_message_is_accepted_if_it_has_the_checksum() {
-        let name = |number: usize| format!("s3://keep/\"{}\\/{number}.snap", "ü, ]}".repeat(20));
-        let names: Vec<_> = (0..3).map(name).collect();
-        let kept: Vec<_> = (3..6)
-            .map(|number| json!({"Location": name(number), "Error": "no, not {allowed}"}))
-            .collect();
-        let whole = json!({
-            "Location": name(9), "Index": 1234, "Term": 5, "Size": 67890, "SHA256": "ab".repeat(32),
-            "Deleted": names, "NotDeleted": kept,
-        })
-        .to_string();
-        let essential = whole.find(",\"Deleted\"").unwrap();
-        let mut lists = BTreeSet::new();
-        for (cut, _) in whole.char_indices() {
-            let Some(report) = parse_report(&whole[..cut]) else {
-                assert!(cut <= essential, "{}", &whole[..cut]);
-                continue;
-            };
-            assert!(cut > essential, "{}", &whole[..cut]);
-            assert_eq!((report.index, report.size), (1234, 67890));
-            assert_eq!(report.sha256, "ab".repeat(32));
-            assert!(names.starts_with(&report.deleted), "{report:?}");
-            for (number, kept) in report.not_deleted.iter().enumerate() {
-                assert_eq!(kept.location, name(3 + number));
-            }
-            lists.insert((report.deleted.len(), report.not_deleted.len()));
-        }
-        // Each name is included as soon as it is complete.
-        let expected = [(0, 0), (1, 0), (2, 0), (3, 0), (3, 1), (3, 2), (3, 3)];
-        assert_eq!(lists, BTreeSet::from(expected));
-        for none in ["", "{", "Error, not JSON", "{\"Index\":1,", "[1,2", "]},{"] {
-            assert_eq!(parse_report(none), None, "{none}");
         }
     }
 

@@ -3,7 +3,7 @@
 //! A schedule has at most one test Job, which names its snapshot in an annotation. The Job is deleted only after its result is in
 //! the status. A failed Job is kept for its logs until the next test.
 //!
-//! The Job is an ordinary restore with a temporary server as its sidecar, so it also works with older agents.
+//! The Job is an ordinary restore with a temporary server as its sidecar.
 
 use std::time::Duration;
 

@@ -123,10 +123,6 @@ async fn write_status(
     let api: Api<ConsulCluster> = Api::namespaced(worker.shared.client.clone(), &key.0);
     let stored = api.replace_status(&key.1, &post_params(), &cluster).await?;
 
-    let sent = cluster.status.unwrap_or_default();
-    worker.cache.with_memory(key, |memory| {
-        memory.status_written(sent, stored.status.as_ref())
-    });
     worker.metrics.status_writes.inc();
     Ok(stored.resource_version())
 }

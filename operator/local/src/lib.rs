@@ -300,8 +300,7 @@ pub fn desired_state(cluster: &ConsulCluster, base: Ipv4Addr) -> Desired {
     let desired = Desired::new(&restart, |mode, number| {
         address::address(base, mode, number).to_string()
     });
-    // Hash the revision again, so that it differs from that of release 0.1.0 and agents started by that release restart once.
-    // They cannot be reloaded, because they do not read the files of `Local::write_config`.
+    // The hashed text must not change, or an upgrade of the operator would restart every agent.
     let revision = |mode| {
         hash(&format!(
             "reloads {}{}",

@@ -28,7 +28,7 @@ pub struct Findings {
     catalog: Option<CatalogHealth>,
     problems: Vec<Problem>,
     servers: Vec<Server>,
-    /// The servers that the agent already reports as restarting. Always empty for agents of release 0.6.0.
+    /// The servers that the agent already reports as restarting.
     restarting: Vec<String>,
     /// The servers that the platform is restarting on purpose.
     #[serde(skip)]
@@ -186,8 +186,7 @@ fn operator_steps(
     }
 }
 
-/// The steps for a stall and for critical alarms. If there is no remedy, or the status comes from an older operator or CRD, the
-/// steps contain only the messages.
+/// The steps for a stall and for critical alarms. If there is no remedy, the steps contain only the messages.
 fn decisions(status: &ConsulClusterStatus, access: &Access) -> Vec<Step> {
     let remedy = |reason: &str, server: Option<&str>| {
         let mut all = status.remedies.iter();

@@ -32,6 +32,7 @@ observed:
     demo-client-0:
       process: {running: {}}
       answers:
+        cluster: 00000000-0000-0000-0000-00000000000b
         members: [{name: demo-client-0}, {name: demo-server-1, server: true, cluster: 00000000-0000-0000-0000-00000000000b}]
 expect:
   stopClient: {client: demo-client-0}

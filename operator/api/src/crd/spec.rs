@@ -263,8 +263,8 @@ pub struct UpdatePolicy {
     pub pause_before: Option<PauseBefore>,
     /// Check a new image, configuration or pod with a short Job before any agent gets it: the image must be
     /// pullable, accept the configuration, and support the cluster's data format. Default: true.
-    // An `Option` instead of a `bool` with a default: the API server would add the default to every resource, and operators of
-    // release 0.1.0 reject unknown fields.
+    // An `Option` instead of a `bool` with a default: the API server would add the default to every resource, and operators
+    // reject fields that they do not know.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub check_image: Option<bool>,
     /// Take a snapshot before the servers change to another image, and before they are scaled down.

@@ -277,7 +277,7 @@ fn kubectl_can_apply_every_manifest() {
 /// The API server adds these defaults to every resource. An operator of an earlier release may still run after the CRDs were
 /// updated, and it rejects resources with unknown fields.
 #[test]
-fn schema_defaults_add_no_field_that_release_0_1_0_would_reject() {
+fn schema_defaults_add_no_field_that_an_earlier_operator_would_reject() {
     fn add_defaults(schema: &Value, object: &mut Value) {
         for (name, field) in schema["properties"].as_object().into_iter().flatten() {
             if object[name].is_null() && !field["default"].is_null() {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::events::ClusterEvent;
 use crate::plan::{RelabelState, SupportState};
-use operator_api::crd::{Alarm, ConsulCluster, ConsulClusterStatus, Remedy};
+use operator_api::crd::ConsulCluster;
 use operator_plan::plan::{Progress, Refusal, Step};
 use operator_plan::problem::Problem;
 
@@ -59,11 +59,6 @@ pub(crate) struct Memory {
     progress: Option<Progress>,
     /// `status.operator` at the last reconcile; `None` before the first one.
     writer: Option<Option<String>>,
-    /// The fields of the last written status that the API server dropped, because its CRD is older.
-    pruned: Option<(Vec<Alarm>, Vec<Remedy>)>,
-    /// The `status.reason` that the API server dropped because its CRD is older. Tracked separately from `pruned`, because the
-    /// CRD got this field later than the alarms and remedies.
-    pruned_reason: Option<String>,
 }
 
 impl Memory {
@@ -98,30 +93,6 @@ impl Memory {
     pub(super) fn is_new_writer(&mut self, writer: Option<&str>) -> bool {
         let before = self.writer.replace(writer.map(str::to_owned));
         before.is_some_and(|before| before.as_deref() != writer)
-    }
-
-    /// Records which fields of a written status the API server did not store.
-    pub(crate) fn status_written(
-        &mut self,
-        sent: ConsulClusterStatus,
-        stored: Option<&ConsulClusterStatus>,
-    ) {
-        let is_pruned = has_lists(&sent) && !stored.is_some_and(has_lists);
-        let has_reason = stored.is_some_and(|stored| stored.reason.is_some());
-        self.pruned = is_pruned.then_some((sent.alarms, sent.remedies));
-        self.pruned_reason = if has_reason { None } else { sent.reason };
-    }
-
-    /// Adds the fields that an older CRD has pruned back to a stored status. Otherwise every reconcile would write the status
-    /// again.
-    pub(super) fn with_pruned(&self, mut stored: ConsulClusterStatus) -> ConsulClusterStatus {
-        if let Some(lists) = &self.pruned
-            && !has_lists(&stored)
-        {
-            (stored.alarms, stored.remedies) = lists.clone();
-        }
-        stored.reason = stored.reason.or_else(|| self.pruned_reason.clone());
-        stored
     }
 
     /// Records the step of a successful reconcile. Returns how many times in a row it was planned before.
@@ -162,8 +133,4 @@ impl Memory {
             )
         })
     }
-}
-
-fn has_lists(status: &ConsulClusterStatus) -> bool {
-    !status.alarms.is_empty() || !status.remedies.is_empty()
 }

@@ -89,23 +89,14 @@ pub(super) fn update(
     add_security(&mut status, input, results, &shown.step);
 
     // Derive the Events before summarizing. A summary refers to the conditions, and an Event must not, because it outlives them.
-    let before = snapshot
-        .stored_status
-        .clone()
-        .map(|status| memory.with_pruned(status));
-    news.extend(events::status_changes(before.as_ref(), &status));
-    news.extend(events::problems(before.as_ref(), results.problems()));
+    let before = snapshot.stored_status.as_ref();
+    news.extend(events::status_changes(before, &status));
+    news.extend(events::problems(before, results.problems()));
     summarize(&mut status, &shown.step);
 
-    let is_old = match &status.observed_time {
-        Some(at) => now.duration_since(at.0).unsigned_abs() > STATUS_AGE_MAX,
-        // An older CRD drops `observedTime`. In that case, rewrite the status only if another operator wrote it last.
-        None => status.operator.as_deref() != Some(identity),
-    };
-    let changed = is_changed(
-        stored.map(|status| memory.with_pruned(status)).as_ref(),
-        &status,
-    );
+    let observed_time = status.observed_time.as_ref();
+    let is_old = observed_time.is_none_or(|at| now.duration_since(at.0).unsigned_abs() > STATUS_AGE_MAX);
+    let changed = is_changed(stored.as_ref(), &status);
     let is_settled = !changed && !initial_restore::is_open(&cluster) && is_protected;
     let to_write = (changed || is_old).then(|| {
         status.observed_time = Some(Time(now));

@@ -73,10 +73,6 @@ fn activity(status: &ConsulClusterStatus) -> (&'static str, &str) {
     ) {
         ("Waiting", _) => ("waiting", &reconciling.message),
         ("Step", _) => ("step", &reconciling.message),
-        // An operator of 0.6.0 adds its notes only to `Reconciling`.
-        ("Stalled", Some(stalled)) if reconciling.message.starts_with(&stalled.message) => {
-            ("act now", &reconciling.message)
-        }
         (_, Some(stalled)) if stalled.status == "True" => ("act now", &stalled.message),
         _ => ("step", summary),
     }

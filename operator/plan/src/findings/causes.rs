@@ -1,7 +1,6 @@
-//! Reduces a diagnosis to one problem for each cause. Pure.
+//! Removes the warnings of a diagnosis that a planned change explains. Pure.
 //!
-//! An agent does not know about the operator's planned restarts, so it reports them as problems. Agents of release 0.6.0 also
-//! report each consequence of a dead server as a separate problem.
+//! An agent does not know about the operator's planned restarts, so it reports them as problems.
 
 use agent_types::diagnosis::{Kind, Problem, Severity};
 
@@ -18,33 +17,15 @@ pub(super) fn restarting_voters(findings: &Findings) -> Vec<&str> {
         .collect()
 }
 
-/// Removes the warnings that a planned change or another problem explains. Critical problems always stay.
+/// Removes the warnings that a planned change explains. Critical problems always stay.
 pub(super) fn remove_explained(findings: &mut Findings, status: &ConsulClusterStatus) {
-    let count = |kinds: &[Kind]| {
-        let problems = findings.problems.iter();
-        problems
-            .filter(|problem| kinds.contains(&problem.kind))
-            .count()
-    };
-    let down = count(&[Kind::ServerDown]);
-    let has_server_problem =
-        count(&[Kind::ServerDown, Kind::ServerUnhealthy, Kind::DamagedData]) > 0;
-
     // Problems do not name their server, so keep all of them if any server is unhealthy for a reason other than a restart.
     let servers = findings.servers.iter();
     let unhealthy = servers.filter(|server| !server.healthy).count();
     let is_restart = unhealthy > 0 && unhealthy == restarting_voters(findings).len();
 
-    // A server that is down makes its node and the `consul` service critical.
-    let catalog = findings.catalog.unwrap_or_default();
-    let only_servers_fail =
-        !catalog.filtered_by_acls && (1..=down).contains(&catalog.nodes.critical);
-
     let is_explained = |problem: &Problem| match problem.kind {
-        Kind::ServerDown | Kind::ServerUnhealthy => is_restart,
-        Kind::NoFailureTolerance => is_restart || has_server_problem,
-        Kind::CriticalNodes => only_servers_fail,
-        Kind::CriticalServices => only_servers_fail && catalog.services.critical == 1,
+        Kind::ServerDown | Kind::ServerUnhealthy | Kind::NoFailureTolerance => is_restart,
         Kind::MixedReleases => status.phase == Some(Phase::Updating),
         _ => false,
     };
@@ -60,22 +41,13 @@ mod tests {
     use super::*;
     use crate::findings::Access;
 
-    const DEAD_SERVER: [Kind; 4] = [
-        Kind::ServerDown,
-        Kind::NoFailureTolerance,
-        Kind::CriticalNodes,
-        Kind::CriticalServices,
-    ];
-
-    /// The findings of a 0.6.0 agent while server `c` is down.
+    /// The findings while server `c` is down.
     fn dead_server() -> Findings {
-        let counts = json!({"Total": 3, "Passing": 2, "Warning": 0, "Critical": 1});
         let server = |name| json!({"Name": name, "Status": "voter", "Healthy": name != "c"});
         let problem = |kind| Problem::new(kind, Severity::Warning, "", Vec::new());
         serde_json::from_value(json!({
             "Servers": (["a", "b", "c"].map(server)),
-            "Catalog": {"Nodes": counts, "Services": counts, "Stale": false, "FilteredByACLs": false},
-            "Problems": DEAD_SERVER.map(problem),
+            "Problems": ([Kind::ServerDown, Kind::NoFailureTolerance].map(problem)),
         }))
         .unwrap()
     }
@@ -95,28 +67,11 @@ mod tests {
     }
 
     #[test]
-    fn a_dead_server_is_reported_as_a_single_problem() {
-        assert_eq!(remaining(dead_server(), Phase::Healing), [Kind::ServerDown]);
-    }
-
-    #[test]
-    fn critical_nodes_and_services_unrelated_to_a_dead_server_are_still_reported() {
-        let mut findings = dead_server();
-        findings.catalog.as_mut().unwrap().services.critical = 2;
-        let kinds = remaining(findings, Phase::Healing);
-        assert_eq!(kinds, [Kind::ServerDown, Kind::CriticalServices]);
-
-        let mut findings = dead_server();
-        findings.catalog.as_mut().unwrap().nodes.critical = 2;
-        assert!(remaining(findings, Phase::Healing).contains(&Kind::CriticalNodes));
-    }
-
-    #[test]
     fn a_planned_restart_hides_only_warnings_about_the_restarting_server() {
         assert_eq!(remaining(restarting("c"), Phase::Updating), []);
         assert_eq!(
             remaining(restarting("b"), Phase::Updating),
-            [Kind::ServerDown]
+            [Kind::ServerDown, Kind::NoFailureTolerance]
         );
 
         let mut findings = restarting("c");

@@ -66,15 +66,9 @@ pub(super) fn start_and_join(state: &ClusterState<'_>) -> Decision {
     })
 }
 
-/// Whether a client belongs to another cluster. Clients of release 0.2.0 do not report a cluster ID, so they count as foreign if
-/// all servers that they know are foreign.
+/// Whether a client belongs to another cluster.
 fn is_of_other_cluster(answers: &Answers, cluster: Option<Uuid>) -> bool {
-    let servers = answers.members.iter().filter(|member| member.server);
-    let known: Vec<_> = match answers.cluster {
-        Some(own) => vec![own],
-        None => servers.filter_map(|member| member.cluster).collect(),
-    };
-    !known.is_empty() && known.iter().all(|id| Some(*id) != cluster)
+    answers.cluster.is_some() && answers.cluster != cluster
 }
 
 /// Waits until every client is a member, then restarts the outdated clients one at a time. Outdated clients that fail to start

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use agent_types::alarm::AlarmKind;
 
 use crate::plan::ClusterState;
-use operator_api::crd::{Alarm, ConsulClusterStatus, Remedy, condition};
+use operator_api::crd::{Alarm, ConsulClusterStatus, Remedy};
 
 /// Maximum number of alarms in a status. One wrong join can raise an alarm for each agent of another cluster.
 const ALARMS_MAX: usize = 10;
@@ -80,16 +80,7 @@ fn move_aside(kind: AlarmKind, server: &str) -> Remedy {
 }
 
 /// Whether a stored status has reported this alarm.
-///
-/// An older operator or CRD omits the list of alarms. Then only the most severe kind is known, from the condition, and all alarms
-/// of that or a lower severity count as reported.
 pub fn is_reported(stored: &ConsulClusterStatus, alarm: &Alarm) -> bool {
-    if !stored.alarms.is_empty() {
-        let mut known = stored.alarms.iter();
-        return known.any(|known| known.reason == alarm.reason && known.node == alarm.node);
-    }
-    let mut conditions = stored.conditions.iter();
-    let consistent = conditions.find(|found| found.type_ == condition::CONSISTENT);
-    let worst = consistent.and_then(|found| kind(&found.reason));
-    worst.is_some_and(|worst| kind(&alarm.reason) >= Some(worst))
+    let mut known = stored.alarms.iter();
+    known.any(|known| known.reason == alarm.reason && known.node == alarm.node)
 }
