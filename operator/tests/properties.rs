@@ -592,6 +592,7 @@ fn observed() -> impl Strategy<Value = Observed> {
             deleted_claims: Default::default(),
             lost_nodes: Default::default(),
             foreign_volumes: None,
+            unsupported_object: None,
             safety_snapshot: None,
             clients_refused: false,
             federation: operator::observe::Federation::default(),

@@ -327,10 +327,12 @@ fn clients_join_and_leave_with_the_spec() {
         stalled.contains("failed its check") && stalled.contains("log_levle"),
         "{stalled}"
     );
+    let of_servers = "consulcluster.dev/role=server";
     let files = env
         .kube
-        .get(&Resource::CONFIG_MAPS.one(&env.namespace, "c-config"));
-    assert_eq!(files.expect("the ConfigMap")["data"]["agent.json"], "{}");
+        .list(Resource::CONFIG_MAPS, &env.namespace, of_servers);
+    assert_eq!(files.len(), 1, "{files:#?}");
+    assert_eq!(files[0]["data"]["agent.json"], "{}");
     let config = json!({"log_level": "DEBUG", "node_meta": {"rack": "r1"}});
     reload_all(&env, &config, 3 + nodes);
     // Keep the same configuration, or the agents would have to wait for their files again.

@@ -20,9 +20,6 @@ pub const DATA_COPY: &str = "data-copy";
 pub const SERVES: &str = "consulcluster.dev/serves";
 /// Label: hash of the configuration that a pod was started with.
 pub const REVISION: &str = "consulcluster.dev/revision";
-/// Annotation of a workload whose pods have a revision label from release 0.1.0. It holds that label and the equivalent current
-/// hash.
-pub const FORMER_REVISION: &str = "consulcluster.dev/former-revision";
 /// Annotation of the servers' StatefulSet. It holds the hash of their configuration without the agent's resources, followed by
 /// the revision labels that differ only in those resources.
 pub const RESIZABLE: &str = "consulcluster.dev/resizable-revisions";
@@ -110,18 +107,12 @@ pub const UNCHECKED: &str = "unchecked-";
 /// Key in the agents' ConfigMap with a recovery order. The key is also the name of a configuration
 /// file that the agents read.
 pub const RECOVERY: &str = "recovery.json";
-/// Key in the agents' ConfigMap with the order to clone the cluster. Agents of release 0.2.0 reject this configuration file,
-/// which keeps them from starting as duplicates of the original servers.
+/// Key in the agents' ConfigMap with the order to clone the cluster.
 pub const CLONE: &str = "clone.json";
-/// Key in the agents' ConfigMap that confirms that the volumes were moved from another ConsulCluster. It is not a configuration
-/// file, so agents of release 0.2.0 ignore it.
+/// Key in the agents' ConfigMap that confirms that the volumes were moved from another ConsulCluster.
 pub const MOVED: &str = "moved";
 /// Key in the agents' node metadata: hash of the settings that they loaded at their last reload.
 pub const LIVE_SETTINGS: &str = "operator-live-settings";
-/// Key in the agents' ConfigMap of the file that sets [`LIVE_SETTINGS`]. Agents read files in name order, so this file comes
-/// first. If the kubelet replaces the files during a reload, the agent may show an old hash with new settings, and is told to
-/// reload again. In the opposite order, old settings would be reported as new.
-pub const LIVE_SETTINGS_FILE: &str = "0-live-settings.json";
 /// Annotation of volume claims: last `recovery.moveAside` token that was applied to the server.
 pub const MOVED_ASIDE: &str = "consulcluster.dev/moved-aside";
 /// HTTP port of every agent.
@@ -173,7 +164,7 @@ pub fn config_files(cluster: &str, hash: &str) -> String {
     format!("{cluster}-config-{hash}")
 }
 
-/// Name of the ConfigMap with recovery orders, and the configuration of pods from before release 0.5.0.
+/// Name of the ConfigMap with recovery orders, and with a configuration that is being checked.
 pub fn config(cluster: &str) -> String {
     format!("{cluster}-config")
 }

@@ -32,8 +32,7 @@ pub(super) use pod_template::PodRole;
 pub(super) use secrets::{agent_secrets, cluster_secrets};
 pub(super) use services::services;
 pub(super) use support::{
-    account, add_unchecked_config, config, first_claim, keep_config, permit, policies, set_file,
-    unwanted,
+    account, add_unchecked_config, config, first_claim, permit, policies, set_file, unwanted,
 };
 pub(super) use workloads::{
     Workload, claim_template, client_daemon, client_set, first_server, replica_count, resizable,

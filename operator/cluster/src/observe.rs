@@ -8,6 +8,7 @@ mod federation;
 pub(super) mod foreign_volumes;
 mod job_result;
 pub(super) mod lost_nodes;
+mod release;
 mod rollout;
 pub(super) mod safety_snapshot;
 mod security;
@@ -142,6 +143,7 @@ pub(crate) fn observe(snapshot: &Snapshot) -> Result<Observation, Error> {
         safety_snapshot: safety_snapshot::observe(snapshot, &image),
         copy,
         foreign_volumes,
+        unsupported_object: release::unsupported_object(snapshot),
         clients_refused: false,
         transfer_refused: false,
         resize_refused: false,

@@ -73,7 +73,7 @@ struct Decision {
     step: Step,
     rollouts: Rollouts,
     upkeep: Vec<operator_plan::plan::Task>,
-    /// False if the cluster is paused, or its Secret cannot be used.
+    /// False if the cluster is paused or needs an upgrade, or its Secret cannot be used.
     may_change: bool,
 }
 
@@ -166,7 +166,8 @@ impl Decision {
             }
         };
 
-        let may_change = !desired.paused && snapshot.secrets.problem.is_none();
+        let may_change =
+            !desired.paused && snapshot.secrets.problem.is_none() && !needs_upgrade(&step);
         Decision {
             upkeep: upkeep_input(snapshot, observation, may_change).tasks(&step),
             step,
@@ -174,6 +175,11 @@ impl Decision {
             may_change,
         }
     }
+}
+
+/// Whether the step reports a cluster of an unsupported release, for which only the status is written.
+fn needs_upgrade(step: &Step) -> bool {
+    matches!(step, Step::Stalled(Stall::UpgradeRequired { .. }))
 }
 
 /// The input from which the planner chooses the upkeep tasks.

@@ -32,7 +32,7 @@ pub(super) struct Fallback {
     pub revision: String,
     /// Agent image of that revision.
     pub image: Option<String>,
-    /// ConfigMap of that revision. `None` if it reads the shared ConfigMap.
+    /// ConfigMap of that revision.
     pub files: Option<String>,
     /// The gossip pools in which that revision advertises a load balancer's address.
     pub balancer: Option<Pools>,

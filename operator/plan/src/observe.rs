@@ -12,7 +12,7 @@ mod safety_snapshot;
 
 use std::collections::BTreeMap;
 
-use agent_types::formats::{Formats, release_0_1_0};
+use agent_types::formats::Formats;
 use k8s_openapi::jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -63,6 +63,9 @@ pub struct Observed {
     /// Volumes that hold the data of another ConsulCluster. Only set if no volume has data of this cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub foreign_volumes: Option<ForeignVolumes>,
+    /// Kind and name of a workload or pod from a release that the operator does not support.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unsupported_object: Option<String>,
     /// Whether the objects of the clients cannot be applied. The planner then ignores the clients.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub clients_refused: bool,
@@ -93,10 +96,9 @@ pub struct Observed {
     pub rollout: RolloutInput,
 }
 
-/// The observed state that the rollouts are computed from. Unknown keys are ignored, because release 0.6.0 also stored the
-/// planner's results in this object.
+/// The observed state that the rollouts are computed from.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 pub struct RolloutInput {
     /// The roles whose agents are updated by a rollout. Agents of other roles are only subject to the safety rules.
     pub workloads: BTreeMap<Role, Workload>,
@@ -290,7 +292,7 @@ pub struct Answers {
     /// Hash of the agent's live settings, from its node metadata. Empty if it has none.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub live_settings: String,
-    /// Formats that a replacement binary must support, from `info`. Empty for clients, and for servers of release 0.1.0.
+    /// Formats that a replacement binary must support, from `info`. Empty for clients.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub formats: Formats,
     /// The last repair of its Raft data since it started, from `info`.
@@ -306,10 +308,10 @@ pub struct Answers {
     /// the leader.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unhealthy: Vec<String>,
-    /// Its alarms by `KIND.NODE`, from `info`. Agents before release 0.3.0 have none.
+    /// Its alarms by `KIND.NODE`, from `info`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub alarms: BTreeMap<String, String>,
-    /// The state's size relative to its quota, from `info`. Only known for a leader of 0.4.0 or later.
+    /// The state's size relative to its quota, from `info`. Only known for the leader.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub quota: Option<QuotaUse>,
 }
@@ -336,7 +338,7 @@ pub struct Raft {
     pub term: u64,
     /// `raft.num_peers`: voters other than this server.
     pub num_peers: u64,
-    /// `raft.raft_id`: random ID of the server's `raft/` directory. Empty for older agents.
+    /// `raft.raft_id`: random ID of the server's `raft/` directory.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub raft_id: String,
     /// `raft.latest_configuration_index`: index of the entry with the current configuration.
@@ -348,7 +350,7 @@ pub struct Raft {
     /// `raft.commit_index`.
     pub commit_index: u64,
     /// `raft.voters_outgoing` and `raft.voters_incoming`: the node IDs in each of the two voter sets of a joint configuration.
-    /// Empty if the configuration is not joint, and for older agents.
+    /// Empty if the configuration is not joint.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub joint_voters: Vec<Vec<String>>,
 }
@@ -508,15 +510,6 @@ impl Agent {
 }
 
 impl Answers {
-    /// The formats that a server uses. Release 0.1.0 reports none, so its known formats are the fallback.
-    pub fn formats_in_use(&self) -> Formats {
-        if self.formats.is_empty() {
-            release_0_1_0()
-        } else {
-            self.formats.clone()
-        }
-    }
-
     /// The member with that name as this agent sees it.
     pub fn member(&self, name: &str) -> Option<&GossipMember> {
         self.members

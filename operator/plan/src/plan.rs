@@ -26,6 +26,7 @@ mod overdue;
 mod reconfigure;
 mod recovery;
 mod refusal;
+pub mod release;
 mod reload;
 pub mod rollout;
 pub mod safety;
@@ -117,6 +118,9 @@ fn choose_step(
 ) -> Step {
     if desired.paused {
         return Step::Wait(Waiting::Paused);
+    }
+    if let Some(stall) = release::require_upgrade(observed) {
+        return Step::Stalled(stall);
     }
 
     let desired = hibernation::as_before(desired, observed);

@@ -71,7 +71,8 @@ pub fn status(
             .map_or(count(state.voters()), |_| before.voters),
         clients: count(members(&state)),
         leader: state.leader.map(|leader| leader.slot.name.clone()),
-        version: version(&state),
+        // Keep the last known version while no server responds, as during a hibernation.
+        version: version(&state).or(before.version),
         last_log_index: state.leader.map(|leader| index(leader.raft.last_log_index)),
         flagged: state.flagged().map(|slot| slot.name.clone()),
         members: desired
@@ -124,15 +125,9 @@ fn members(state: &ClusterState<'_>) -> usize {
 /// Oldest version that a server runs.
 fn version(state: &ClusterState<'_>) -> Option<String> {
     let versions = state.responses().map(|answers| &answers.version);
-    let key = |version: &&String| {
-        version
-            .split(['.', '-', '+'])
-            .map(|part| part.parse::<u64>().unwrap_or(0))
-            .collect::<Vec<_>>()
-    };
     versions
         .filter(|version| !version.is_empty())
-        .min_by_key(key)
+        .min_by_key(|version| crate::plan::release::numbers(version))
         .cloned()
 }
 

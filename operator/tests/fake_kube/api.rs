@@ -7,7 +7,7 @@ use http::{Method, StatusCode};
 use operator::observe::Answers;
 use serde_json::{Value, json};
 
-use super::{NEXT_RELEASE, PLACE, World, controllers, services};
+use super::{NEXT_RELEASE, PLACE, UNSUPPORTED_RELEASE, World, controllers, services};
 
 pub(super) type Answer = (StatusCode, String);
 
@@ -603,12 +603,8 @@ impl World {
 
         self.version += 1;
         let version = self.version.to_string();
-        let mut status = body["status"].clone();
-        if let Value::Object(fields) = &mut status {
-            fields.retain(|field, _| !self.unknown_status_fields.contains(&field.as_str()));
-        }
         let object = self.edit(plural, name);
-        object["status"] = status;
+        object["status"] = body["status"].clone();
         object["metadata"]["resourceVersion"] = json!(version);
         ok(&object.clone())
     }
@@ -736,10 +732,13 @@ impl World {
                 own["Stats"]["alarms"] = json!(self.alarms);
                 own["Meta"] = self.node_meta(&pod);
                 let container = &self.get("pods", &pod).unwrap()["spec"]["containers"][0];
-                if container["image"] == NEXT_RELEASE {
-                    own["Stats"]["build"]["version_metadata"] = json!("agent 9.0.0");
-                    own["Stats"]["formats"] = json!({"raft_log": "9"});
-                }
+                let (release, log_format) = match container["image"].as_str() {
+                    Some(NEXT_RELEASE) => ("9.0.0", "9"),
+                    Some(UNSUPPORTED_RELEASE) => ("0.6.0", "1"),
+                    _ => ("0.7.0", "1"),
+                };
+                own["Stats"]["build"]["version_metadata"] = json!(format!("agent {release}"));
+                own["Stats"]["formats"] = json!({"raft_log": log_format});
                 return ok(&own);
             }
             "/v1/agent/members" => return ok(&controllers::members(&answers, &self.advertised)),

@@ -1,8 +1,6 @@
 //! The configuration of the agents: the kubelet updates the files of a pod a while after the ConfigMap, and an agent
 //! reads them at its start and at a reload.
 
-use std::sync::Arc;
-
 use http::StatusCode;
 use serde_json::{Map, Value, json};
 
@@ -173,55 +171,6 @@ impl World {
             .as_object_mut()
             .unwrap()
             .shift_remove("resources");
-    }
-
-    /// Converts all pods and templates to the form of release 0.4.0, in which they read one shared file.
-    pub(crate) fn forget_revisions(&mut self) {
-        self.objects
-            .retain(|(_, name), _| !name.starts_with("demo-config-"));
-        for ((plural, _), object) in &mut self.objects {
-            let object = Arc::make_mut(object);
-            if let Some(notes) = object
-                .pointer_mut("/metadata/annotations")
-                .and_then(Value::as_object_mut)
-            {
-                notes.remove("consulcluster.dev/checked");
-            }
-            let pod = match plural.as_str() {
-                "pods" => &mut object["spec"],
-                "statefulsets" | "daemonsets" => &mut object["spec"]["template"]["spec"],
-                _ => continue,
-            };
-            pod.as_object_mut().unwrap().shift_remove("nodeSelector");
-            pod["containers"][0]["volumeMounts"][1]["name"] = json!("config");
-            for list in [
-                "/volumes",
-                "/containers/0/volumeMounts",
-                "/containers/0/args",
-                "/containers/0/env",
-            ] {
-                let is_new = |item: &Value| {
-                    ["revision", "consul-orders", "POD_NAMESPACE"]
-                        .iter()
-                        .any(|word| item.to_string().contains(word))
-                };
-                pod.pointer_mut(list)
-                    .and_then(Value::as_array_mut)
-                    .unwrap()
-                    .retain(|item| !is_new(item));
-            }
-        }
-    }
-
-    /// Removes the live settings hash, as if an operator of release 0.1.0 had configured the agents.
-    pub(crate) fn forget_live_settings(&mut self) {
-        self.forget_revisions();
-        let forget = |files: &mut Value| {
-            let files = files.as_object_mut().unwrap();
-            files.retain(|name, _| name == "agent.json");
-        };
-        forget(&mut self.edit("configmaps", "demo-config")["data"]);
-        self.configs.values_mut().for_each(forget);
     }
 }
 

@@ -7,10 +7,8 @@ use super::config::items;
 use super::controllers::name;
 use super::{Flaw, Outage, World};
 
-/// The report of an ordinary agent image: it supports the formats that release 0.1.0 uses.
-const REPORT: &str = r#"{"Version": "1.19.0", "Formats": {"command": "1", "ft_acl": "1", "ft_intermediate": "1",
-    "ft_mesh": "1", "gossip": "1", "raft_entry": "1", "raft_log": "1", "raft_snapshot": "1", "rpc": "2",
-    "rpc_message": "1", "state_snapshot": "1"}}"#;
+/// The report of an ordinary agent image.
+const REPORT: &str = r#"{"Version": "1.19.0", "Release": "0.7.0", "Formats": {"raft_log": "1"}}"#;
 
 fn role(object: &Value) -> &Value {
     &object["metadata"]["labels"]["consulcluster.dev/role"]

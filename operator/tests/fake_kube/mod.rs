@@ -156,8 +156,6 @@ pub(crate) struct World {
     pub(crate) terminating_crd: &'static str,
     /// Name of an object that a policy forbids to delete.
     pub(crate) kept: String,
-    /// Fields of a status that the installed CRD does not have, so that they are pruned.
-    pub(crate) unknown_status_fields: &'static [&'static str],
     /// Alarms that every agent reports, by `KIND.NODE`.
     pub(crate) alarms: BTreeMap<&'static str, &'static str>,
     /// Keys, certificates and tokens as the agents know them.
@@ -172,6 +170,9 @@ pub(crate) struct World {
     made: u64,
     version: u64,
 }
+
+/// An image whose agents report a release that the operator does not support.
+pub(crate) const UNSUPPORTED_RELEASE: &str = "agent:0.6.0";
 
 /// A handle to a fake Kubernetes cluster. Clones share the same cluster.
 #[derive(Clone)]
@@ -245,7 +246,6 @@ impl FakeKube {
             forbidden: "",
             terminating_crd: "",
             kept: String::new(),
-            unknown_status_fields: &[],
             alarms: BTreeMap::new(),
             protection: security::Protection::default(),
             consul: consul::ConsulObjects::default(),

@@ -34,14 +34,6 @@ metadata:
     uid: 8e2c3f8a-1f6a-4d59-a8a0-3a3f7f7b2c11
     controller: true
     blockOwnerDeletion: true
-data:
-  agent.json: |-
-    {
-      "limits": {
-        "kv_max_value_size": 1048576
-      },
-      "domain": "corp"
-    }
 ---
 apiVersion: v1
 kind: Service

@@ -1,7 +1,7 @@
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: demo-image-7073e533da
+  name: demo-image-f5a21b16d4
   namespace: prod
   labels:
     app.kubernetes.io/instance: demo

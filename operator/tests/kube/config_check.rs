@@ -22,8 +22,12 @@ fn assert_all_could_restart(platform: &FakeKube) {
     }
 }
 
-fn files(platform: &FakeKube) -> Value {
-    platform.world().get("configmaps", "demo-config").unwrap()["data"].clone()
+fn files(platform: &FakeKube) -> Vec<Value> {
+    let world = platform.world();
+    let data = world
+        .list("configmaps")
+        .filter_map(|map| map["data"].as_object());
+    data.flat_map(|files| files.values().cloned()).collect()
 }
 
 #[tokio::test]

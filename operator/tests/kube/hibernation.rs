@@ -64,8 +64,16 @@ async fn spec_changes_made_during_hibernation_are_applied_only_after_the_servers
     let operator = platform.operator();
     assert!(platform.hibernate(&operator).await, "{}", platform.why());
     let config = |world: &World| {
-        let config = world.get("configmaps", "demo-config").unwrap();
-        config["data"].clone()
+        let set = world.get("statefulsets", "demo-server").unwrap();
+        let mut volumes = set["spec"]["template"]["spec"]["volumes"]
+            .as_array()
+            .unwrap()
+            .iter();
+        let files = volumes
+            .find(|volume| volume["name"] == "consul-revision")
+            .unwrap();
+        let name = files["configMap"]["name"].as_str().unwrap();
+        world.get("configmaps", name).unwrap()["data"].clone()
     };
     let before = config(&platform.world());
     platform.world().writes.clear();

@@ -134,7 +134,7 @@ async fn a_refused_image_reaches_no_server_and_blocks_no_other_change() {
 #[tokio::test]
 async fn new_image_is_refused_if_its_agent_fails_validation_or_lacks_a_data_format() {
     let platform = settled(three()).await;
-    let formats = json!({"Formats": {"raft_log": "2"}}).to_string();
+    let formats = json!({"Release": "9.0.0", "Formats": {"raft_log": "2"}}).to_string();
     let config = "Config validation failed: /consul/config/agent.json:2:3: invalid config key x";
     let results = [
         ("picky", 1, config, config),
@@ -142,7 +142,13 @@ async fn new_image_is_refused_if_its_agent_fails_validation_or_lacks_a_data_form
             "newer",
             0,
             formats.as_str(),
-            "demo-server-0 uses version 1 of command",
+            "demo-server-0 uses version 1 of raft_log",
+        ),
+        (
+            "older",
+            0,
+            r#"{"Release": "0.6.0", "Formats": {"raft_log": "1"}}"#,
+            "needs an agent of release 0.7.0 or later",
         ),
         ("hello", 0, "Hello!", "its entrypoint is not the agent"),
     ];
@@ -153,12 +159,10 @@ async fn new_image_is_refused_if_its_agent_fails_validation_or_lacks_a_data_form
         assert!(stalled.contains(why), "{image}: {stalled}");
         assert!(all_have(&platform, "agent:1"), "{image}");
     }
-    // Release 0.1.0 does not support the check.
-    let said =
-        "flag provided but not defined: -report\nRun 'agent validate -help' for its flags.\n";
-    platform.world().change_image("agent:0.1.0", 1, said);
+
+    platform.world().change("image", json!("agent:2"));
     settle(&platform).await;
-    assert!(all_have(&platform, "agent:0.1.0"));
+    assert!(all_have(&platform, "agent:2"));
     assert_eq!(jobs(&platform), 0);
 }
 

@@ -43,6 +43,7 @@ mod shutdown;
 mod simulation;
 mod spec;
 mod timeline;
+mod unsupported_release;
 mod upgrade;
 mod watches;
 

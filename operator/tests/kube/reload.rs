@@ -1,4 +1,4 @@
-//! Changes of `spec.config` that agents apply by a reload, and an upgrade of the operator.
+//! Changes of `spec.config` that agents apply by a reload.
 
 use operator::controller::Worker;
 use operator::plan::Step;
@@ -158,55 +158,4 @@ async fn agents_of_the_daemon_set_reload_too() {
     let text = platform.world().condition("Reconciling");
     assert!(text.ends_with("the cluster matches the spec"), "{text}");
     assert_eq!(template(&platform), before);
-}
-
-/// The label of release 0.1.0: a hash of the pod template and the whole configuration (FNV-1a).
-fn former_label(template: &Value, config: &Value) -> String {
-    let mut template = template.clone();
-    let labels = template["metadata"]["labels"].as_object_mut().unwrap();
-    labels.remove("consulcluster.dev/revision");
-    template.sort_all_objects();
-    let text = format!("{template}\n{}", config.as_str().unwrap());
-    let hash = text.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
-        (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3)
-    });
-    format!("{:010x}", hash >> 24)
-}
-
-#[tokio::test]
-async fn an_operator_upgrade_and_a_later_reload_restart_no_agent() {
-    let (platform, _) = steady(json!({"log_level": "DEBUG"})).await;
-    {
-        let mut world = platform.world();
-        world.forget_live_settings();
-        let config = world.get("configmaps", "demo-config").unwrap()["data"]["agent.json"].clone();
-        for name in ["demo-server", "demo-client"] {
-            let template = &mut world.edit("statefulsets", name)["spec"]["template"];
-            let label = json!(former_label(template, &config));
-            let labels = &mut template["metadata"]["labels"];
-            assert_ne!(labels["consulcluster.dev/revision"], label);
-            labels["consulcluster.dev/revision"] = label.clone();
-            let pods = world
-                .list("pods")
-                .map(|pod| pod["metadata"]["name"].clone());
-            let pods: Vec<Value> = pods.collect();
-            let pods = pods.iter().filter_map(Value::as_str);
-            for pod in pods.filter(|pod| pod.starts_with(name)) {
-                let labels = &mut world.edit("pods", pod)["metadata"]["labels"];
-                labels["consulcluster.dev/revision"] = label.clone();
-            }
-        }
-    }
-    let before = pods(&platform);
-    let operator = platform.operator();
-    assert!(platform.settle(&operator).await, "{}", platform.why());
-    assert_eq!(pods(&platform), before, "after the upgrade");
-    let config = json!({"log_level": "INFO"});
-    let found = configure(&platform, &operator, config, "log_level").await;
-    assert_eq!(found, vec![json!("INFO"); 5]);
-    assert_eq!(pods(&platform), before, "after the reload");
-    let config = json!({"raft_trailing_logs": 5000});
-    configure(&platform, &operator, config, "log_level").await;
-    let after = pods(&platform);
-    assert!(after.iter().all(|pod| !before.contains(pod)), "{after:?}");
 }

@@ -593,26 +593,6 @@ async fn a_single_server_and_clients_are_rolled_back_too() {
     }
 }
 
-/// Release 0.4.0 writes a template that reads the shared file, and leaves the pods with the files of their revision.
-#[tokio::test]
-async fn a_reload_completes_after_an_operator_downgrade_to_0_4_0_and_another_upgrade() {
-    let config = json!({"log_level": "DEBUG"});
-    let (downgraded, mut timeline) = edited(json!({"config": config})).await;
-    downgraded.world().forget_revisions();
-    timeline.until("the shared file", 180, is_rolled_out).await;
-
-    let (platform, mut timeline) = edited(json!({"config": config})).await;
-    for (plural, name, field) in [
-        ("statefulsets", "demo-server", "spec"),
-        ("configmaps", "demo-config", "data"),
-    ] {
-        platform.world().edit(plural, name)[field] =
-            downgraded.world().edit(plural, name)[field].take();
-    }
-    timeline.until("the reload", 300, is_rolled_out).await;
-    assert_eq!(platform.world().used("log_level"), ["DEBUG"; 3]);
-}
-
 #[tokio::test]
 async fn rollout_begun_by_release_0_5_0_can_be_completed_or_rolled_back() {
     let (platform, mut timeline) = edited(json!({"image": "agent:2"})).await;

@@ -185,32 +185,6 @@ async fn server_only_config_key_breaks_at_most_one_client() {
 }
 
 #[tokio::test]
-async fn a_cluster_of_release_0_4_0_is_adopted_without_a_restart_and_rolls_out_safely() {
-    let platform = settled(unprotected(3)).await;
-    platform.world().forget_revisions();
-    let template = || platform.world().get("statefulsets", "demo-server").unwrap()["spec"].clone();
-    let before = (pods(&platform), template());
-    settle(&platform).await;
-    assert_eq!((pods(&platform), template()), before);
-
-    platform
-        .world()
-        .change("config", json!({"log_file": READ_ONLY}));
-    platform
-        .world()
-        .change("volumes", json!([{"name": "logs", "emptyDir": {}}]));
-    platform.world().change(
-        "volumeMounts",
-        json!([{"name": "logs", "mountPath": READ_ONLY}]),
-    );
-    for _ in 0..60 {
-        rounds(&platform, 1).await;
-        assert_eq!(endangered(&platform.world(), "demo-server"), [0; 0]);
-    }
-    assert_eq!(platform.world().used("log_file"), [READ_ONLY; 3]);
-}
-
-#[tokio::test]
 async fn a_change_is_applied_to_servers_that_no_longer_start_with_the_last_good_revision() {
     let start = settled(unprotected(3)).await;
     for (field, remedy) in [("image", json!("agent:2")), ("openshift", json!(true))] {

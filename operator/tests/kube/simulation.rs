@@ -181,9 +181,10 @@ impl Run {
     /// Asserts that a typo in the spec has not reached the agents' configuration file.
     fn check_config(&mut self) {
         let world = self.platform.world();
-        let file = world.get("configmaps", "demo-config");
-        let file = file.and_then(|map| map["data"]["agent.json"].as_str());
-        let has_typo = file.is_some_and(|text| text.contains(TYPO));
+        let mut refusals = world
+            .list("pods")
+            .filter_map(|pod| world.start_refusal(pod));
+        let has_typo = refusals.any(|why| why.contains(TYPO));
         assert!(!has_typo || self.is_unchecked, "the typo was published");
         let set = world.get("statefulsets", "demo-server");
         let is_formed = set.is_some_and(|set| !set.to_string().contains("\"-bootstrap\""))

@@ -6,11 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::pod_template::{CONFIG, PodRole};
-use super::revision::{Live, Revision};
+use super::revision::Revision;
 use super::{names, own_name, set_file, support};
-use crate::pod_status;
 use operator_api::crd::ConsulCluster;
-use operator_api::k8s::types::{ConfigMap, Container, ObjectMeta, PodSpec};
+use operator_api::k8s::types::{ConfigMap, Container, PodSpec};
 use operator_api::k8s::{
     config_map_volume, field_variable, files, push, read_only_mount, set_label,
 };
@@ -23,7 +22,7 @@ type Data = BTreeMap<String, String>;
 const VOLUME: &str = "consul-revision";
 const MOUNT: &str = "/consul/revision";
 
-/// Volume with the recovery orders of the shared ConfigMap, without its configuration.
+/// Volume with the recovery orders of the shared ConfigMap.
 const ORDERS_VOLUME: &str = "consul-orders";
 
 /// Name of the common copy of the configuration files, which clients read. In the servers' ConfigMap, this copy holds the last
@@ -34,7 +33,8 @@ const COMMON: &str = "agent";
 const COPY_BYTES_MAX: usize = 120_000;
 
 /// The two file names of one copy of the configuration: the file with the hash of the live settings, and the configuration
-/// itself. [`names::LIVE_SETTINGS_FILE`] explains why the hash file must sort first.
+/// itself. Agents read the hash file first. If the kubelet replaces the files during a reload, the agent may then show an old
+/// hash with new settings, and is told to reload again. In the opposite order, old settings would be reported as new.
 fn file_names(copy: impl std::fmt::Display) -> [String; 2] {
     [format!("{copy}-live.json"), format!("{copy}.json")]
 }
@@ -44,33 +44,19 @@ fn has_copies(cluster: &ConsulCluster, role: PodRole) -> bool {
 }
 
 /// The revision of the servers. If the servers read the common copy of the configuration instead of their own copies, their
-/// arguments differ, so they get a different label and ConfigMap. A template from before release 0.5.0 keeps its label.
-pub(super) fn server_revision(
-    cluster: &ConsulCluster,
-    revision: Revision,
-    live: Option<Live<'_>>,
-) -> Revision {
-    if has_copies(cluster, PodRole::Servers)
-        || keeps_shared(&revision.label(&mut ObjectMeta::default(), live), live)
-    {
+/// arguments differ, so they get a different label and ConfigMap.
+pub(super) fn server_revision(cluster: &ConsulCluster, revision: Revision) -> Revision {
+    if has_copies(cluster, PodRole::Servers) {
         return revision;
     }
     let other = |hash: &str| operator_plan::plan::hash(&format!("{hash} {COMMON}"));
     Revision {
         current: other(&revision.current),
-        former: other(&revision.former),
         without_resources: other(&revision.without_resources),
     }
 }
 
-/// Whether the live template has this label, and reads the shared ConfigMap.
-pub(super) fn keeps_shared(label: &str, live: Option<Live<'_>>) -> bool {
-    live.is_some_and(|(_, live)| {
-        mounted_files(live.spec.as_ref()).is_none() && pod_status::template_revision(live) == label
-    })
-}
-
-/// The ConfigMap of a revision that the pod mounts. None for a pod from before release 0.5.0, which reads the shared one.
+/// The ConfigMap of a revision that the pod mounts.
 pub(crate) fn mounted_files(pod: Option<&PodSpec>) -> Option<&str> {
     let volume = pod?
         .volumes

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::config_files::add_namespace;
 use super::pod_template::{PodRole, unnamed};
-use super::{job_hash, names, own_name, support};
+use super::{names, own_name, support};
 use kube::ResourceExt as _;
 use operator_api::crd::ConsulCluster;
 use operator_api::k8s::types::{Container, Job, PodTemplateSpec, Quantity};
@@ -21,6 +21,9 @@ use operator_plan::security::{self, agent_files::HTTPS_PORT};
 const TIME_LIMIT_SECONDS: i64 = 3600;
 /// Time until Kubernetes deletes a finished Job. A rejected image is then checked again.
 const KEPT_SECONDS: i32 = 3600;
+
+/// Name of the checked configuration file in the Job's pod.
+const CONFIG_FILE: &str = "agent.json";
 
 /// A nonexistent command for the sidecars of a check Job, so that their containers are created but never run.
 const MISSING_COMMAND: &str = "/consulcluster-check";
@@ -50,9 +53,7 @@ pub(crate) fn check_job(
     size: CheckSize,
 ) -> Manifest<Job> {
     let agent = agent_template(cluster, image, role);
-    let template = check_template(cluster, role, agent.clone(), size);
-    let hash = job_hash::of_check(&template, agent, &cluster.spec, size);
-    job(cluster, template, &hash)
+    job(cluster, check_template(cluster, role, agent, size))
 }
 
 /// Builds the control Job, which runs the template `other`. It shows whether a blocked check is caused by the checked template,
@@ -164,8 +165,7 @@ fn idle_job(cluster: &ConsulCluster, mut template: Template) -> Manifest<Job> {
 fn command_job(cluster: &ConsulCluster, agent: Template, args: Vec<String>) -> Manifest<Job> {
     let mut template = job_template(cluster, agent);
     template.agent().args = Some(args);
-    let hash = operator_plan::plan::hash(&template.to_json().to_string());
-    job(cluster, template, &hash)
+    job(cluster, template)
 }
 
 /// The requests or the limits of a container.
@@ -174,10 +174,11 @@ pub(super) fn quantities(cpu: &str, memory: &str) -> BTreeMap<String, Quantity> 
     [entry("cpu", cpu), entry("memory", memory)].into()
 }
 
-fn job(cluster: &ConsulCluster, mut template: Template, hash: &str) -> Manifest<Job> {
+fn job(cluster: &ConsulCluster, mut template: Template) -> Manifest<Job> {
+    let hash = operator_plan::plan::hash(&template.to_json().to_string());
     common_metadata::add(template.metadata(), &cluster.spec.common_metadata);
     operator_plan::pods::select_linux(&mut template);
-    let hash = hash_with_common_metadata(cluster, hash);
+    let hash = hash_with_common_metadata(cluster, &hash);
 
     let retry = cluster.annotations().get(names::RETRY);
     let again = retry.map(|retry| operator_plan::plan::hash(&format!("{hash} {retry}")));
@@ -218,7 +219,7 @@ fn check_template(
     for volume in pod.volumes.iter_mut().flatten() {
         if let ("config", Some(map)) = (&*volume.name, &mut volume.config_map) {
             let key = support::unchecked_key(cluster, role);
-            let file = typed! { KeyToPath { key, path: support::CONFIG_FILE } };
+            let file = typed! { KeyToPath { key, path: CONFIG_FILE } };
             map.items = Some(vec![file]);
         }
     }

@@ -1,108 +1,49 @@
-//! The hashes by which the operator recognises its Jobs.
+//! The hash by which the operator recognises a data copy Job.
 //!
-//! The hashes are computed over JSON text whose fields are in the order that release 0.5.0 used. With another order, an operator
-//! upgrade would repeat checks and interrupt a running data copy. New fields need no entry here.
+//! The hash is computed over JSON text whose fields are in a fixed order. With another order, an operator upgrade would
+//! interrupt a running copy. New fields need no entry here.
 
 use serde_json::{Value, json};
 
-use super::names;
-use operator_api::crd::ConsulClusterSpec;
-use operator_plan::plan::rollout::check::CheckSize;
 use operator_plan::pods::Template;
 
 /// A field order: a path in a pod's spec, and the fields that come first in the object at that path. The other fields stay
 /// sorted.
 type Order = (&'static str, &'static str);
 
-const COMMON: [Order; 7] = [
+const ORDERS: [Order; 10] = [
     (
         "",
-        "serviceAccountName automountServiceAccountToken enableServiceLinks securityContext \
-          imagePullSecrets tolerations nodeSelector priorityClassName volumes restartPolicy",
+        "restartPolicy serviceAccountName automountServiceAccountToken enableServiceLinks \
+         securityContext containers volumes imagePullSecrets tolerations nodeSelector priorityClassName",
     ),
     ("securityContext", "runAsNonRoot runAsUser runAsGroup"),
+    (
+        "containers",
+        "name image args env volumeMounts terminationMessagePath terminationMessagePolicy \
+         securityContext",
+    ),
     (
         "containers.securityContext",
         "allowPrivilegeEscalation readOnlyRootFilesystem runAsNonRoot capabilities seccompProfile",
     ),
     ("containers.env.valueFrom.configMapKeyRef", "name"),
     ("containers.volumeMounts", "name"),
+    ("volumes", "secret projected"),
     ("volumes.configMap", "name"),
     ("volumes.secret", "secretName"),
-];
-
-const COPY: [Order; 4] = [
-    (
-        "",
-        "restartPolicy serviceAccountName automountServiceAccountToken enableServiceLinks \
-          securityContext containers volumes",
-    ),
-    (
-        "containers",
-        "name image args env volumeMounts terminationMessagePath terminationMessagePolicy \
-         securityContext",
-    ),
-    ("volumes", "secret projected"),
     ("volumes.projected.sources.secret", "name"),
-];
-
-const CHECK: [Order; 2] = [
-    (
-        "containers",
-        "name image env terminationMessagePolicy volumeMounts securityContext imagePullPolicy",
-    ),
-    ("volumes", "name"),
 ];
 
 /// Hash of the pod template of a data copy Job.
 pub(super) fn of_copy(copy: &Template) -> String {
-    hash(copy, json!(copy.typed), &COPY)
-}
-
-/// Hash of the pod template of a check Job, which was derived from the template `agent`.
-pub(super) fn of_check(
-    check: &Template,
-    mut agent: Template,
-    spec: &ConsulClusterSpec,
-    size: CheckSize,
-) -> String {
-    let mut json = json!(check.typed);
-    if agent.agent().resources.is_some() {
-        move_to_front(&mut json, "spec.containers", &["resources"]);
-    }
-    if size == CheckSize::Small {
-        move_to_front(&mut json, "spec.containers.resources", &["requests"]);
-    }
-
-    let inherited = agent.metadata().labels.take().unwrap_or_default();
-    let added = spec.jobs.iter().flat_map(|jobs| jobs.labels.keys());
-    let added = added.filter(|key| !inherited.contains_key(*key));
-    let mut labels: Vec<_> = inherited.keys().chain(added).map(String::as_str).collect();
-    if let Some(index) = labels.iter().position(|key| *key == names::SERVES) {
-        labels.swap_remove(index);
-    }
-    move_to_front(&mut json, "metadata.labels", &labels);
-
-    let inherited = agent.metadata().annotations.take().unwrap_or_default();
-    let of_user = spec
-        .pod_metadata
-        .iter()
-        .flat_map(|pod| pod.annotations.keys());
-    let mut annotations: Vec<_> = of_user.map(String::as_str).collect();
-    annotations.extend([names::TOKEN_SERIAL, names::DEFAULTS]);
-    annotations.retain(|key| inherited.contains_key(*key));
-    move_to_front(&mut json, "metadata.annotations", &annotations);
-
-    hash(check, json, &CHECK)
-}
-
-fn hash(template: &Template, mut json: Value, orders: &[Order]) -> String {
+    let mut json = json!(copy.typed);
     move_to_front(&mut json, "metadata", &["labels"]);
-    for (path, fields) in COMMON.iter().chain(orders) {
+    for (path, fields) in ORDERS {
         let fields: Vec<_> = fields.split(' ').collect();
         move_to_front(&mut json["spec"], path, &fields);
     }
-    operator_plan::plan::hash(&template.user.fill_in(json).to_string())
+    operator_plan::plan::hash(&copy.user.fill_in(json).to_string())
 }
 
 /// Moves `fields` to the front of each object at `path`. At a list, the path continues into every element.

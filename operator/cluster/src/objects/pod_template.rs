@@ -76,7 +76,7 @@ impl PodRole {
     }
 }
 
-/// The pod template without the label [`names::REVISION`], and the hashes from which that label is chosen.
+/// The pod template without the label [`names::REVISION`], and the hashes of its revision.
 pub(super) fn template(
     cluster: &ConsulCluster,
     image: &str,
@@ -89,8 +89,7 @@ pub(super) fn template(
         _ => template.clone(),
     };
 
-    // Hash the spec's affinity without the added anti-affinity, as release 0.2.0 did, so that an operator upgrade restarts no
-    // server.
+    // Hash the spec's affinity without the added anti-affinity, so that an operator upgrade restarts no server.
     if what.is_server()
         && let Some(affinity) = &cluster.spec.affinity
     {
@@ -107,13 +106,10 @@ pub(super) fn template(
     };
 
     let restart = support::restart_text(cluster);
-    let text = lasting.to_string();
-    let current = hash(&text, &restart);
-    let former = hash(&text, &support::config_text(cluster));
+    let current = hash(&lasting.to_string(), &restart);
     lasting["spec"]["containers"][0]["resources"] = Value::Null;
     let revision = Revision {
         current,
-        former,
         without_resources: hash(&lasting.to_string(), &restart),
     };
     (template, revision)

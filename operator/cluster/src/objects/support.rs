@@ -12,9 +12,6 @@ use operator_api::k8s::types::{
 use operator_api::typed;
 use operator_plan::live_settings::Settings;
 
-/// Key of the agents' configuration file in their ConfigMap.
-pub(super) const CONFIG_FILE: &str = "agent.json";
-
 /// The disruption budget and the network policies. `evictable` is the number of servers that a node
 /// drain may evict at a time.
 pub(crate) fn policies(cluster: &ConsulCluster, evictable: i32) -> Vec<Box<dyn Object>> {
@@ -62,15 +59,10 @@ pub(crate) fn account(cluster: &ConsulCluster) -> Option<ServiceAccount> {
         .then(|| typed! { ServiceAccount { metadata, automount_service_account_token: false } })
 }
 
-/// The ConfigMap that all agents share.
+/// The ConfigMap that all agents share, without orders. Pods refer to it, so it exists even while it is empty.
 pub(crate) fn config(cluster: &ConsulCluster) -> ConfigMap {
     let metadata = cluster.child_metadata(&names::config(own_name(cluster)));
-    let mut map = typed! { ConfigMap { metadata } };
-    set_file(&mut map, CONFIG_FILE, &config_text(cluster));
-    if let Some(text) = live_settings_text(cluster) {
-        set_file(&mut map, names::LIVE_SETTINGS_FILE, &text);
-    }
-    map
+    typed! { ConfigMap { metadata } }
 }
 
 /// Adds or replaces a file.
@@ -103,19 +95,6 @@ pub(crate) fn add_unchecked_config(map: &mut ConfigMap, unchecked: &ConsulCluste
     }
 }
 
-/// Keeps the configuration files of the live ConfigMap.
-pub(crate) fn keep_config(map: &mut ConfigMap, live: &ConfigMap) {
-    let live = live.data.as_ref();
-    let Some(live) = live.filter(|live| live.contains_key(CONFIG_FILE)) else {
-        return;
-    };
-    let files = map.data.get_or_insert_default();
-    for name in [CONFIG_FILE, names::LIVE_SETTINGS_FILE] {
-        files.remove(name);
-        files.extend(live.get(name).map(|text| (name.to_owned(), text.clone())));
-    }
-}
-
 /// The configuration file of a role.
 pub(super) fn role_text(cluster: &ConsulCluster, role: PodRole) -> String {
     text(
@@ -124,12 +103,7 @@ pub(super) fn role_text(cluster: &ConsulCluster, role: PodRole) -> String {
     )
 }
 
-/// The configuration that all roles share.
-pub(super) fn config_text(cluster: &ConsulCluster) -> String {
-    text(operator_plan::agent_config::file(&cluster.spec), cluster)
-}
-
-/// The part of [`config_text`] that needs a restart.
+/// The settings that all roles share and that need a restart.
 pub(super) fn restart_text(cluster: &ConsulCluster) -> String {
     text(Settings::of(cluster).restart, cluster)
 }

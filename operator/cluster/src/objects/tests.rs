@@ -1,6 +1,5 @@
 use std::path::PathBuf;
 
-use operator_api::k8s::set_label;
 use serde::Deserialize as _;
 
 use super::*;
@@ -286,7 +285,7 @@ fn security_secret_is_deleted_with_the_cluster_only_if_the_volumes_are() {
     }
 }
 
-/// The hashes are those of release 0.5.0.
+/// The hashes are those of release 0.7.0.
 #[test]
 fn raw_env_volumes_and_sidecars_are_passed_to_pods_and_hashes_unchanged() {
     let unknown = json!({"name": "a", "mountPath": "/a", "image": "b", "resources": {"cpu": 1}});
@@ -307,10 +306,7 @@ fn raw_env_volumes_and_sidecars_are_passed_to_pods_and_hashes_unchanged() {
 
     let (copy, _) = copy_of(&spec.to_string(), Stage::Full, Stage::Full);
     let copy = crate::pod_status::revision(copy.metadata());
-    assert_eq!(
-        [&set.typed.revision(), check.name(), &copy],
-        ["60086c8d0e", "demo-image-8108e2dd85", "56e2eecf95"]
-    );
+    assert_eq!([set.typed.revision(), copy], ["60086c8d0e", "56e2eecf95"]);
 }
 
 #[test]
@@ -438,50 +434,11 @@ fn disabled_dns_creates_no_service_and_no_network_policy_rule() {
     assert!(!unwanted(&options()).contains(&name));
 }
 
-/// The label that release 0.1.0 gave the servers of a cluster with `log_level: debug`.
-const FORMER: &str = "68b4e984ea";
-
 /// Builds the servers' StatefulSet on top of a live one, and returns it with its revision label.
-fn over(live: &StatefulSet, config: &str) -> (StatefulSet, String) {
-    next(Some(live), &format!("{{servers: 3, config: {config}}}"))
-}
-
 fn next(live: Option<&StatefulSet>, spec: &str) -> (StatefulSet, String) {
     let set = server_set(&cluster(spec), live);
     let label = set.revision();
     (set, label)
-}
-
-#[test]
-fn operator_upgrade_keeps_a_0_1_0_revision_label_until_a_restart_is_needed() {
-    let (mut former, current) = next(None, "{servers: 3, config: {log_level: debug}}");
-    assert_ne!(current, FORMER);
-    let template = &mut former.spec.as_mut().unwrap().template;
-    set_label(template.metadata.as_mut().unwrap(), names::REVISION, FORMER);
-    let (upgraded, label) = over(&former, "{log_level: debug}");
-    assert_eq!(label, FORMER);
-    assert_eq!(
-        upgraded.spec, former.spec,
-        "a DaemonSet would restart its pods after any change"
-    );
-    // These configurations have different release 0.1.0 hashes.
-    let mut live = upgraded;
-    for config in [
-        "{log_level: info}",
-        "{}",
-        "{log_level: info, limits: {rpc_rate: 5}}",
-    ] {
-        let (next, label) = over(&live, config);
-        assert_eq!(label, FORMER, "{config}");
-        live = next;
-    }
-    let (changed, label) = over(&live, "{raft_trailing_logs: 5000}");
-    assert_ne!(label, FORMER);
-    assert!(changed.to_json()["metadata"]["annotations"][names::FORMER_REVISION].is_null());
-    // A stale annotation has no effect.
-    let mut kept = changed;
-    kept.metadata.annotations = live.metadata.annotations.clone();
-    assert_eq!(over(&kept, "{}").1, current);
 }
 
 #[test]
@@ -517,29 +474,20 @@ fn revisions_that_differ_only_in_resources_are_recorded_as_resizable() {
 }
 
 #[test]
-fn changing_reloadable_settings_changes_only_the_config_map() {
-    let all = |config: &str| {
-        let spec = format!("{{clients: 1, clientDaemonSet: true, config: {config}}}");
-        let all = all(&cluster(&spec)).into_iter();
-        let (maps, others): (Vec<_>, Vec<_>) =
-            all.partition(|object| object["metadata"]["name"] == names::config("demo"));
-        (maps[0]["data"].clone(), others)
+fn changing_reloadable_settings_changes_only_the_files_of_the_revision() {
+    let with = |config: &str| {
+        cluster(&format!(
+            "{{clients: 1, clientDaemonSet: true, config: {config}}}"
+        ))
     };
-    let (plain, before) = all("{}");
-    let (debug, after) = all("{log_level: debug}");
-    assert_eq!(before, after);
-    assert_eq!(plain, json!({"agent.json": "{}"}));
-    let meta: Value =
-        serde_json::from_str(debug[names::LIVE_SETTINGS_FILE].as_str().unwrap()).unwrap();
-    let hash = meta["node_meta"][names::LIVE_SETTINGS].as_str().unwrap();
-    assert_eq!(hash.len(), 10);
-    let mut files: Vec<_> = debug.as_object().unwrap().keys().collect();
-    files.sort();
-    assert_eq!(
-        files,
-        [names::LIVE_SETTINGS_FILE, "agent.json"],
-        "agents read them in this order"
-    );
+    let debug = with("{log_level: debug}");
+    assert_eq!(all(&with("{}")), all(&debug));
+
+    let files = config_files(&debug, PodRole::Servers, "files")
+        .data
+        .unwrap();
+    assert!(files["agent.json"].contains("debug"));
+    assert_eq!(common_settings(&files).unwrap().len(), 10);
 }
 
 #[test]

@@ -1,7 +1,6 @@
 //! StatefulSets and the DaemonSet.
 
 use super::pod_template::{PodRole, template};
-use super::revision::Live;
 use super::{config_files, names, own_name};
 use crate::{pod_status, trial};
 use operator_api::crd::{ConsulCluster, Retention, Storage};
@@ -13,6 +12,9 @@ use operator_api::k8s::{set_label, variant};
 use operator_api::typed;
 use operator_plan::common_metadata;
 use operator_plan::pods::{self, Manifest, Template};
+
+/// Metadata and pod template of a workload that exists.
+type Live<'a> = (&'a ObjectMeta, &'a PodTemplateSpec);
 
 /// A StatefulSet or a DaemonSet.
 pub(crate) trait Workload: super::Object {
@@ -244,7 +246,7 @@ fn stateful_set(
     })
 }
 
-/// The template with the label and the files of its revision. Also annotates `workload` with the equivalent labels.
+/// The template with the label and the files of its revision. Also annotates `workload` with the resizable revisions.
 fn labelled_template(
     cluster: &ConsulCluster,
     image: &str,
@@ -254,17 +256,14 @@ fn labelled_template(
 ) -> Template {
     let (mut template, mut revision) = template(cluster, image, role);
     if role.is_server() {
-        revision = config_files::server_revision(cluster, revision, live);
+        revision = config_files::server_revision(cluster, revision);
     }
 
-    let label = revision.label(workload, live);
     if role == PodRole::Servers && cluster.spec.resources.is_some() {
-        revision.note_resizable(workload, &label, live);
+        revision.note_resizable(workload, live.map(|(metadata, _)| metadata));
     }
-    // A template from before release 0.5.0 is kept until its label changes, so that an operator upgrade restarts nothing.
-    if !config_files::keeps_shared(&label, live) {
-        config_files::mount(&mut template, cluster, role, &revision);
-    }
+    config_files::mount(&mut template, cluster, role, &revision);
+    let label = revision.current;
 
     // Any template edit can make Kubernetes replace pods. So within a revision, keep the recorded common metadata; `relabel`
     // decides when to update it.
@@ -277,8 +276,7 @@ fn labelled_template(
     );
     common_metadata::add(template.metadata(), &common);
 
-    // A template from before release 0.7.0 gets the OS selector only with its next revision, so that an operator upgrade restarts
-    // nothing.
+    // A template without the OS selector gets it only with its next revision, so that an operator upgrade restarts nothing.
     if same.is_none_or(pods::selects_os) {
         pods::select_linux(&mut template);
     }

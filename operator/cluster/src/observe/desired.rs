@@ -2,7 +2,7 @@
 
 use kube::ResourceExt as _;
 
-use crate::objects::{self, PodRole, Workload, mounted_files};
+use crate::objects::{self, PodRole, Workload};
 use crate::rollout::stored_record;
 use crate::snapshot::{KubeObjects, Snapshot};
 use crate::trial::Fallback;
@@ -20,8 +20,8 @@ pub(crate) struct Wanted {
     pub revision: String,
     /// Labels of pods that differ from this revision only in the agent's resources.
     pub resizable: Vec<String>,
-    /// Name of its ConfigMap. None while the role reads the shared one.
-    pub files: Option<String>,
+    /// Name of its ConfigMap.
+    pub files: String,
     /// Hash of the inputs of this revision's check.
     pub check: String,
     /// Whether the check is for an automatic retry.
@@ -63,23 +63,12 @@ pub(super) fn wanted_revisions(snapshot: &Snapshot) -> Result<Vec<Wanted>, Error
     } = snapshot;
     let image = snapshot.image(false)?;
 
-    // Look for the revision's ConfigMap in the pods. An operator older than release 0.5.0 removes it from the template, but
-    // running pods still mount it.
-    let mounted = |revision: &str| {
-        live.pods
-            .iter()
-            .filter(|pod| pod_status::revision(&pod.metadata) == revision)
-            .find_map(|pod| mounted_files(pod.spec.as_ref()))
-    };
     let retry_suffix = retry_suffix(live);
     let wanted = |role, workload: &dyn Workload| Wanted {
         role,
         revision: workload.revision(),
         resizable: objects::resizable(workload),
-        files: workload
-            .files()
-            .or(mounted(&workload.revision()))
-            .map(str::to_owned),
+        files: workload.files().unwrap_or_default().to_owned(),
         check: objects::check_hash(cluster, &image, role) + &retry_suffix,
         is_retry: !retry_suffix.is_empty(),
     };

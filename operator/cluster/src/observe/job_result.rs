@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use agent_types::formats::{Formats, VersionRange, first_unknown, release_0_1_0};
+use agent_types::formats::{Formats, VersionRange, first_unknown};
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{ContainerStateTerminated, Pod};
 use k8s_openapi::jiff::Timestamp;
@@ -13,6 +13,7 @@ use crate::snapshot::Snapshot;
 use crate::{names, pod_status};
 use operator_backup::job_status;
 use operator_plan::observe::{Answers, Start};
+use operator_plan::plan::release;
 use operator_plan::plan::rollout::check::{CheckResult, Obstacle};
 
 /// Time after which a Job without a pod is assumed never to get one, for example because of a quota.
@@ -20,9 +21,6 @@ const POD_SECONDS_MAX: f64 = 10.0;
 
 /// Maximum time to wait for a pod's result. Pulling a large image takes minutes.
 const RESULT_SECONDS_MAX: f64 = 600.0;
-
-/// The error with which the agent of release 0.1.0 rejects the check's `-report` flag. Other binaries word it differently.
-const RELEASE_0_1_0: &str = "flag provided but not defined: -report\nRun 'agent validate -help'";
 
 /// Start of the usage hint at the end of the agent's errors, which is cut off.
 const HINT: &str = "\nRun 'agent ";
@@ -33,8 +31,10 @@ const COMMAND_ERRORS: [&str; 2] = ["CreateContainerError", "RunContainerError"];
 
 /// The agent's report.
 #[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
 struct Report {
-    #[serde(rename = "Formats")]
+    /// Version of the agent. Every supported release reports it.
+    release: Option<String>,
     formats: Formats,
 }
 
@@ -218,12 +218,20 @@ fn result_of_container(ended: &ContainerStateTerminated) -> CheckResult {
     let said = ended.message.as_deref().unwrap_or_default();
     if ended.exit_code == 0 {
         return match serde_json::from_str::<Report>(said) {
+            Ok(report)
+                if report
+                    .release
+                    .as_deref()
+                    .is_none_or(release::is_unsupported) =>
+            {
+                CheckResult::Refused(format!(
+                    "this operator needs an agent of release {} or later",
+                    release::OLDEST
+                ))
+            }
             Ok(report) => CheckResult::Understands(report.formats),
             Err(_) => CheckResult::Refused("its entrypoint is not the agent".to_owned()),
         };
-    }
-    if said.contains(RELEASE_0_1_0) {
-        return CheckResult::Understands(release_0_1_0());
     }
     let said = said.split(HINT).next().unwrap_or_default().trim();
     CheckResult::Refused(match said {
@@ -243,8 +251,7 @@ pub(super) fn mismatch(
 ) -> Option<String> {
     let mut servers = answers.iter().filter(|(_, answers)| answers.raft.is_some());
     servers.find_map(|(server, answers)| {
-        let in_use = &answers.formats_in_use();
-        let (format, version) = first_unknown(understood, in_use)?;
+        let (format, version) = first_unknown(understood, &answers.formats)?;
         let own = understood.get(format).map(VersionRange::to_string);
         Some(format!(
             "{server} uses version {version} of {format}, and the agent in the image supports {}",

@@ -8,11 +8,11 @@ use serde_json::json;
 
 use super::{Context, Purpose, Task, node_agents};
 use crate::diff::holds;
+use crate::names;
 use crate::objects::{self, Kind, Object as _, PodRole, Workload, mounted_files};
 use crate::observe::desired::Wanted;
 use crate::snapshot::KubeObjects;
 use crate::trial::{Fallback, former_template};
-use crate::{names, pod_status};
 use operator_apply::Write;
 use operator_plan::observe::BootstrapState;
 use operator_plan::plan::MAX_SERVERS;
@@ -26,8 +26,7 @@ pub(super) fn tasks(context: &Context<'_>) -> Vec<Task> {
     }
 
     let objects = context.objects;
-    let in_use = revisions_in_use(objects).into_iter();
-    let mut needed: BTreeSet<_> = in_use.filter_map(|(_, files)| files).collect();
+    let mut needed = files_in_use(objects);
     let revisions = if context.rollouts.holds_spec() {
         &[]
     } else {
@@ -36,9 +35,8 @@ pub(super) fn tasks(context: &Context<'_>) -> Vec<Task> {
 
     let mut tasks = Vec::new();
     for wanted in revisions {
-        let Some(name) = &wanted.files else { continue };
-        let is_in_use = !needed.insert(name.clone());
-        let write = write_wanted(context, wanted, name, is_in_use);
+        let is_in_use = !needed.insert(wanted.files.clone());
+        let write = write_wanted(context, wanted, is_in_use);
         tasks.push(Task::new(Purpose::Object, write));
     }
 
@@ -50,7 +48,7 @@ pub(super) fn tasks(context: &Context<'_>) -> Vec<Task> {
         };
         if revisions
             .iter()
-            .any(|wanted| wanted.files == map.metadata.name)
+            .any(|wanted| wanted.files == map.name_any())
         {
             continue;
         }
@@ -70,12 +68,8 @@ pub(super) fn tasks(context: &Context<'_>) -> Vec<Task> {
 }
 
 /// Writes the files of a wanted revision. While pods use them, changed settings only reach the servers whose turn has come.
-fn write_wanted(
-    context: &Context<'_>,
-    wanted: &Wanted,
-    name: &str,
-    is_in_use: bool,
-) -> Option<Write> {
+fn write_wanted(context: &Context<'_>, wanted: &Wanted, is_in_use: bool) -> Option<Write> {
+    let name = &wanted.files;
     let mut object = objects::config_files(context.cluster, wanted.role, name);
     let live = context.objects.config_map(name);
     if is_in_use && let Some(data) = live.and_then(|live| live.data.as_ref()) {
@@ -110,50 +104,29 @@ fn withdraw_settings(context: &Context<'_>, map: &ConfigMap) -> Option<Write> {
     Some(context.apply(&object, Some(&map.metadata)))
 }
 
-/// The revision labels and ConfigMaps that are in use: those of existing pods, and those that a pod would get if it were
-/// recreated before the rollout reaches it.
-fn revisions_in_use(objects: &KubeObjects) -> Vec<(String, Option<String>)> {
+/// The ConfigMaps that are in use: those of existing pods, and those that a pod would get if it were recreated before the rollout
+/// reaches it.
+fn files_in_use(objects: &KubeObjects) -> BTreeSet<String> {
     let files = |pod: &Option<PodSpec>| mounted_files(pod.as_ref()).map(str::to_owned);
-    let mut in_use = Vec::new();
+    let mut in_use = BTreeSet::new();
     for pod in &objects.pods {
-        in_use.push((pod_status::revision(&pod.metadata), files(&pod.spec)));
+        in_use.extend(files(&pod.spec));
     }
     for set in objects.servers.iter().chain(&objects.clients) {
-        let fallback = Fallback::next(set);
-        in_use.push((fallback.revision, fallback.files));
+        in_use.extend(Fallback::next(set).files);
     }
     if let Some(set) = &objects.daemon_set {
         for template in set.template().into_iter().chain(&former_template(set)) {
-            let revision = pod_status::template_revision(template);
-            in_use.push((revision, files(&template.spec)));
+            in_use.extend(files(&template.spec));
         }
     }
     in_use
-}
-
-/// Whether the configuration in the shared ConfigMap has to stay, for pods from before release 0.5.0.
-pub(super) fn keeps_shared_config(context: &Context<'_>) -> bool {
-    let is_current = |revision: &String| {
-        let mut revisions = context.facts.wanted.iter();
-        revisions.any(|wanted| wanted.revision == *revision || wanted.resizable.contains(revision))
-    };
-    let mut readers = revisions_in_use(context.objects);
-    readers.retain(|(_, files)| files.is_none());
-    context.objects.hibernation().is_some()
-        || context.facts.is_unchecked
-        || readers.iter().any(|(revision, _)| !is_current(revision))
-        || (readers.is_empty() && node_agents::is_rolling(context.objects))
 }
 
 /// The shared ConfigMap without orders, and the existing one. It includes the files of a pending check.
 pub(super) fn shared_config<'a>(context: &Context<'a>) -> (ConfigMap, Option<&'a ConfigMap>) {
     let mut config = objects::config(context.cluster);
     let live = context.objects.config_map(config.name());
-    if let Some(live) = live
-        && keeps_shared_config(context)
-    {
-        objects::keep_config(&mut config, live);
-    }
     if context.facts.is_unchecked {
         objects::add_unchecked_config(&mut config, context.cluster);
     }

@@ -56,7 +56,9 @@ impl Needs {
             metadata: relabel::is_due(context),
             claims,
             named_set: matches!(decision.step, Step::Reserve { .. }),
-            restore: initial_restore::is_open(&snapshot.cluster) && !observation.desired.paused,
+            restore: initial_restore::is_open(&snapshot.cluster)
+                && !observation.desired.paused
+                && !super::needs_upgrade(&decision.step),
             protection: is_probe_due(snapshot, &decision.step),
             security,
             management_tokens: has_task(Task::RevokeFormerTokens)

@@ -45,8 +45,6 @@ pub(crate) struct SupportState {
     holds_spec: bool,
     /// Whether a changed configuration is being checked.
     has_unchecked: bool,
-    /// Whether the configuration in the shared ConfigMap must not be changed.
-    keeps_config: bool,
 }
 
 impl SupportState {
@@ -81,7 +79,6 @@ impl SupportState {
             balancers: context.facts.balancers.clone(),
             holds_spec: rollouts.holds_spec(),
             has_unchecked: observed.image_check.is_some(),
-            keeps_config: config_files::keeps_shared_config(context),
         }
     }
 }
@@ -265,11 +262,6 @@ fn shared_config(
             // Keep the clone and move orders, because no later step would write them again.
             names::CLONE | names::MOVED => {
                 files.insert(key.clone(), text.clone());
-            }
-            // Write an empty object instead of omitting the file. A server-side apply does not remove a key that another field
-            // manager has restored.
-            names::LIVE_SETTINGS_FILE => {
-                files.entry(key.clone()).or_insert_with(|| "{}".to_owned());
             }
             _ => has_leftovers |= key.starts_with(names::UNCHECKED) && !files.contains_key(key),
         }

@@ -95,7 +95,8 @@ pub(super) fn update(
     summarize(&mut status, &shown.step);
 
     let observed_time = status.observed_time.as_ref();
-    let is_old = observed_time.is_none_or(|at| now.duration_since(at.0).unsigned_abs() > STATUS_AGE_MAX);
+    let is_old =
+        observed_time.is_none_or(|at| now.duration_since(at.0).unsigned_abs() > STATUS_AGE_MAX);
     let changed = is_changed(stored.as_ref(), &status);
     let is_settled = !changed && !initial_restore::is_open(&cluster) && is_protected;
     let to_write = (changed || is_old).then(|| {

@@ -207,10 +207,6 @@ fn raft(stats: &Value) -> Result<Raft, Unreadable> {
         let problem = format!("Stats.raft.{key} is \"{value}\"");
         value.parse::<u64>().map_err(|_| unreadable(problem))
     };
-    let older = |key: &'static str| match stats[key] {
-        Value::Null => Ok(0),
-        _ => number(key),
-    };
 
     let role = match text("state")? {
         "Leader" => RaftRole::Leader,
@@ -222,10 +218,9 @@ fn raft(stats: &Value) -> Result<Raft, Unreadable> {
         role,
         term: number("term")?,
         num_peers: number("num_peers")?,
-        // Older agents do not have these fields.
         raft_id: stats["raft_id"].as_str().unwrap_or_default().to_owned(),
-        configuration_index: older("latest_configuration_index")?,
-        last_log_term: older("last_log_term")?,
+        configuration_index: number("latest_configuration_index")?,
+        last_log_term: number("last_log_term")?,
         last_log_index: number("last_log_index")?,
         commit_index: number("commit_index")?,
         joint_voters: ["voters_outgoing", "voters_incoming"]
@@ -247,7 +242,7 @@ mod tests {
             "Config": {"NodeName": "a", "NodeID": "0e3c", "Version": "1.19.0", "Server": true},
             "Member": {"Name": "a", "Addr": "127.0.0.1", "Port": 8301, "Status": 1,
                 "Tags": {"role": "consul", "port": "8300", "bootstrap": "1", "cluster": "6f0b0b4e-6f77-4b8b-9a3b-0d8f0a1c2d3e"}},
-            "Stats": {"build": {"version": "1.19.0", "version_metadata": "agent 0.2.0"},
+            "Stats": {"build": {"version": "1.19.0", "version_metadata": "agent 0.7.0"},
                 "raft": {"state": "Leader", "term": "2", "num_peers": "0", "last_log_index": "7", "commit_index": "7",
                     "raft_id": "18446744073709551615", "last_log_term": "1",
                     "latest_configuration_index": "5", "voters_outgoing": "0e3c,77", "voters_incoming": "0e3c"}},
@@ -263,7 +258,7 @@ mod tests {
             (read.node_id.as_str(), read.address.as_str()),
             ("0e3c", "127.0.0.1:8300")
         );
-        assert_eq!(read.version, "0.2.0");
+        assert_eq!(read.version, "0.7.0");
         assert_eq!(
             read.raft,
             Some(Raft {
@@ -314,7 +309,7 @@ mod tests {
     fn parses_the_formats_that_a_server_uses() {
         let mut own = own();
         let read = |own: &Value| answers(own, &json!([]), None).unwrap().formats;
-        assert!(read(&own).is_empty(), "release 0.1.0");
+        assert!(read(&own).is_empty());
         own["Stats"]["formats"] = json!({"raft_log": "1", "rpc": "2-3"});
         let formats = read(&own);
         assert_eq!(formats.len(), 2);

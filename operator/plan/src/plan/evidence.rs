@@ -27,6 +27,7 @@ impl Stall {
             | Stall::DataInUse { .. }
             | Stall::OtherCluster { .. }
             | Stall::UnknownVoter { .. }
+            | Stall::UpgradeRequired { .. }
             | Stall::ImageRefused { .. }
             | Stall::ConfigRefused { .. }
             | Stall::RolledBack(_)

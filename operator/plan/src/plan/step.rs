@@ -488,6 +488,14 @@ pub enum Stall {
         /// Server address.
         address: String,
     },
+    /// The cluster has an agent or a pod of a release that the operator does not support.
+    UpgradeRequired {
+        /// Node name of the agent, or kind and name of the object.
+        subject: String,
+        /// The version that the agent reports. Absent for an object.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        version: Option<String>,
+    },
     /// Servers cannot change to the image in the spec.
     ImageRefused {
         /// The image.

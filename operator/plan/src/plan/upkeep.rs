@@ -18,7 +18,7 @@ pub struct Upkeep<'a> {
     pub secrets: Option<&'a ClusterSecrets>,
     /// The Secrets that the spec refers to.
     pub user_secrets: &'a UserSecrets,
-    /// False if the cluster is paused, or its Secret cannot be used.
+    /// False if the cluster is paused or needs an upgrade, or its Secret cannot be used.
     pub may_change: bool,
     /// Current time, in seconds since 1970.
     pub now: i64,

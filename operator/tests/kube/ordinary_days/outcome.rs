@@ -45,8 +45,6 @@ const HISTORIC: &[&str] = &[
     "consulcluster.dev/resizable-revisions",
     "consulcluster.dev/stages",
     "consulcluster.dev/stop-lock",
-    // The shared ConfigMap keeps this file, empty, after the last reloadable setting is removed.
-    "0-live-settings.json",
     // The number of token rotations, and the hash of a template that includes it.
     "consulcluster.dev/revision",
     "consulcluster.dev/token-serial",

@@ -26,7 +26,7 @@ fn impossible(why: &str) -> CheckResult {
 
 #[test]
 fn a_successful_validation_reports_the_supported_formats() {
-    let report = r#"{"Version":"1.19.0","Formats":{"raft_log":"1-2"}}"#;
+    let report = r#"{"Version":"1.19.0","Release":"0.7.0","Formats":{"raft_log":"1-2"}}"#;
     let CheckResult::Understands(formats) = result(ended(0, report)) else {
         panic!("expected a report of the supported formats");
     };
@@ -60,16 +60,14 @@ fn mount_error_of_a_config_map_is_not_attributed_to_a_volume_claim() {
 }
 
 #[test]
-fn agent_0_1_0_is_recognised_by_its_unknown_flag_error() {
-    let said =
-        "flag provided but not defined: -report\nRun 'agent validate -help' for its flags.\n";
-    assert_eq!(
-        result(ended(1, said)),
-        CheckResult::Understands(release_0_1_0())
-    );
-    // Consul has the same first line, and another hint.
-    let consul = "flag provided but not defined: -report\nUsage: consul validate [options]\n";
-    assert!(matches!(result(ended(1, consul)), CheckResult::Refused(_)));
+fn an_image_of_an_unsupported_release_is_refused() {
+    let why = "this operator needs an agent of release 0.7.0 or later";
+    for report in [r#"{"Release":"0.6.0","Formats":{}}"#, r#"{"Formats":{}}"#] {
+        assert_eq!(
+            result(ended(0, report)),
+            CheckResult::Refused(why.to_owned())
+        );
+    }
 }
 
 #[test]
@@ -185,9 +183,8 @@ fn an_image_must_support_the_formats_that_the_servers_use() {
             ("server".to_owned(), server),
         ])
     };
-    let against = |formats: Value| mismatch(&release_0_1_0(), &answers(formats));
-    // Servers in a cluster that release 0.1.0 formed.
-    assert_eq!(against(json!({})), None);
+    let understood: Formats = parse(json!({"raft_log": "1", "rpc": "2"}));
+    let against = |formats: Value| mismatch(&understood, &answers(formats));
     assert_eq!(against(json!({"raft_log": "1", "rpc": "2-3"})), None);
     assert_eq!(
         against(json!({"raft_log": "2"})).unwrap(),
@@ -197,9 +194,6 @@ fn an_image_must_support_the_formats_that_the_servers_use() {
         against(json!({"ft_new": "1", "raft_log": "1"})).unwrap(),
         "server uses version 1 of ft_new, and the agent in the image supports none"
     );
-    // An image that cannot read the data of servers of release 0.1.0.
-    let newer: Formats = parse(json!({"raft_log": "2"}));
-    assert!(mismatch(&newer, &answers(json!({}))).is_some());
 }
 
 #[test]

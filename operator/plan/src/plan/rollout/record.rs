@@ -83,7 +83,7 @@ impl Baseline {
                         && first_unknown(formats, &answers.formats).is_some();
                 }
                 None if listed.agent.is(is_unchanged) => {
-                    self.release = Some((answers.version.clone(), answers.formats_in_use()));
+                    self.release = Some((answers.version.clone(), answers.formats.clone()));
                 }
                 None => {}
             }

@@ -3,6 +3,7 @@
 use std::fmt::{self, Display, Formatter};
 use std::time::Duration;
 
+use crate::plan::release::OLDEST;
 use crate::plan::rollout::{Failure, Obstacle};
 use crate::plan::{KeepReason, RecoveryOffer, Stall, Step};
 use operator_api::crd::Remedy;
@@ -37,6 +38,7 @@ impl Stall {
             Stall::RolledBack(_) => "RolledBack",
             Stall::NodeLost { .. } => "NodeLost",
             Stall::Overdue { .. } | Stall::WithoutEffect { .. } => "Overdue",
+            Stall::UpgradeRequired { .. } => "UpgradeRequired",
             Stall::ImageRefused { .. } => "ImageRefused",
             Stall::CopyFailed { .. } => "CopyFailed",
             Stall::SnapshotFailed { .. } => "SnapshotFailed",
@@ -262,6 +264,23 @@ impl Display for Cause<'_> {
                 f,
                 "{name} at {address} is a voter but not a server of this ConsulCluster: make it \
                  leave, or remove it with `agent operator raft remove-peer`"
+            ),
+            Stall::UpgradeRequired {
+                subject,
+                version: Some(version),
+            } => write!(
+                f,
+                "{subject} runs release {version}, so this operator changes nothing: install operator {OLDEST}, \
+                 update all agents to {OLDEST}, and then upgrade the operator again"
+            ),
+            Stall::UpgradeRequired {
+                subject,
+                version: None,
+            } => write!(
+                f,
+                "{subject} is from a release before {OLDEST}, so this operator changes nothing: install operator {OLDEST}, \
+                 wake the cluster if it is hibernated, change spec.image to an image of {OLDEST} so that all pods are \
+                 replaced, and then upgrade the operator again"
             ),
             Stall::ImageRefused {
                 image,
