@@ -41,6 +41,7 @@ mod security;
 mod services;
 mod shutdown;
 mod simulation;
+mod simulator;
 mod spec;
 mod timeline;
 mod unsupported_release;

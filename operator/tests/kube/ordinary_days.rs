@@ -5,76 +5,73 @@
 //! in bounded time. In the end, the objects must equal those of a fresh installation. The checks use only what a user can see.
 
 mod chart;
+mod days;
 mod fields;
 mod outcome;
-mod runner;
 mod script;
 
-use std::panic::AssertUnwindSafe;
-
-use futures::FutureExt as _;
 use serde_json::json;
 
 use crate::image_check::settled;
 use crate::security::unprotected;
-use crate::simulation::number;
+use crate::simulator::{self, Runner, Simulator};
+use days::Days;
 use outcome::Outcome;
-use runner::{Runner, Totals};
 use script::{Action, Day, Script};
 
-/// Seeds of an ordinary run. `SEEDS=2000` runs more, from `FIRST` on.
+/// Seeds of an ordinary run.
 const SEEDS: u64 = 4;
 
 /// Long enough for a pod to start, so that the fresh installation needs few reconciles.
 const FRESH_REACTION_SECONDS: i64 = 8;
 
-async fn run(script: &Script, runner: &mut Runner) {
-    for day in &script.days {
-        runner.play(day).await;
-    }
-    runner.await_periodic_reconciles().await;
-    let servers = runner.platform.world().agents.desired.servers;
-    crate::ended(&runner.platform, servers, "the end");
-
-    let mut fresh = Runner::empty(FRESH_REACTION_SECONDS);
-    fresh.play(&script.chart.calm_installation()).await;
-
-    let outcome = |runner: &Runner| Outcome::of(&mut runner.platform.world(), &script.chart);
-    let differences = outcome(runner).differences(&outcome(&fresh));
-    assert!(
-        differences.is_empty(),
-        "a fresh installation differs:\n{}",
-        differences.join("\n")
-    );
+struct Simulation {
+    script: Script,
+    days: Days,
 }
 
-#[tokio::test]
-async fn simulation_delivers_every_edit_and_never_stalls() {
-    let first = number("FIRST").unwrap_or(0);
-    let seeds = number("SEEDS").unwrap_or(SEEDS);
-    let mut totals = Totals::default();
-    let mut broken = Vec::new();
-    for seed in first..first + seeds {
-        let script = Script::draw(seed);
-        let mut runner = match &script.formed {
-            Some(spec) => Runner::new(settled(spec.clone()).await, script.reaction_seconds),
-            None => Runner::empty(script.reaction_seconds),
-        };
+impl Simulator for Simulation {
+    const TEST: &'static str = "simulation_delivers_every_edit";
 
-        let played = AssertUnwindSafe(Box::pin(run(&script, &mut runner)));
-        if played.catch_unwind().await.is_err() {
-            println!(
-                "seed {seed}; again: FIRST={seed} SEEDS=1\n{:?}\n{}\n",
-                script.features,
-                runner.story()
-            );
-            broken.push(seed);
-        }
-        totals += runner.totals;
+    async fn draw(seed: u64) -> Self {
+        let script = Script::draw(seed);
+        let mut days = match &script.formed {
+            Some(spec) => Days::new(settled(spec.clone()).await, script.reaction_seconds),
+            None => Days::empty(script.reaction_seconds),
+        };
+        days.runner.note(&format!("{:?}", script.features));
+        Simulation { script, days }
     }
 
-    println!("{seeds} seeds: {totals}");
-    assert_eq!(broken, [0; 0], "seeds that break a rule");
+    async fn play(&mut self) {
+        let Simulation { script, days } = self;
+        for day in &script.days {
+            days.play(day).await;
+        }
+        days.await_periodic_reconciles().await;
+        let servers = days.platform.world().agents.desired.servers;
+        days.runner.check_end(servers);
+
+        let mut fresh = Days::empty(FRESH_REACTION_SECONDS);
+        fresh.play(&script.chart.calm_installation()).await;
+
+        let outcome = |days: &Days| Outcome::of(&mut days.platform.world(), &script.chart);
+        let differences = outcome(days).differences(&outcome(&fresh));
+        assert!(
+            differences.is_empty(),
+            "a fresh installation differs:\n{}",
+            differences.join("\n")
+        );
+    }
+
+    fn runner(&self) -> &Runner {
+        &self.days.runner
+    }
+}
+
+#[test]
+fn simulation_delivers_every_edit_and_never_stalls() {
+    simulator::run::<Simulation>(&simulator::seeds(SEEDS, &[]));
 }
 
 #[tokio::test]
@@ -87,7 +84,7 @@ async fn a_simulated_day_fails_if_the_quorum_is_lost() {
             platform.world().lose_node(server);
         }
     }
-    Runner::new(platform, 3).play(&Day::default()).await;
+    Days::new(platform, 3).play(&Day::default()).await;
 }
 
 #[tokio::test]
@@ -102,5 +99,5 @@ async fn a_simulated_day_fails_if_an_edit_is_never_rolled_out() {
         ages: false,
         actions: vec![(0, Action::ApplyCluster(spec))],
     };
-    Runner::new(platform, 8).play(&day).await;
+    Days::new(platform, 8).play(&day).await;
 }

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::ended;
 use crate::fake_kube::{CUTS, Cut, FakeKube, PLACE, Reconciled};
-use crate::simulation::{Random, number};
+use crate::simulator::{Random, number};
 
 /// Maximum number of requests of a scenario in which `make soak` tries each fault.
 const REQUESTS_MAX: u64 = 64;

@@ -6,12 +6,12 @@
 
 mod edits;
 
-use std::collections::btree_map::{BTreeMap, Entry};
-use std::panic::AssertUnwindSafe;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
 
-use futures::FutureExt as _;
 use operator::plan::Step;
 use serde_json::{Value, json};
+use tokio::sync::OnceCell;
 
 use crate::fake_kube::{Admission, CUTS, Cut, FakeKube, World};
 use crate::image_check::{rounds, settled};
@@ -20,11 +20,11 @@ use crate::rollback::{
 };
 use crate::rollout::{replace_at_once, revert};
 use crate::security::{annotate, rest, unprotected};
-use crate::simulation::{Random, number};
+use crate::simulator::{self, Random, Runner, Simulator};
 use crate::timeline::Timeline;
 use edits::{Edit, Effect, LATE_SECONDS};
 
-/// Seeds of an ordinary run. `SEEDS=2000` runs more, from `FIRST` on.
+/// Seeds of an ordinary run.
 const SEEDS: u64 = 2;
 
 /// Seeds that release 0.5.0 fails: a missing PriorityClass, a lost node beside a waiting pod, and a sidecar that exits.
@@ -138,8 +138,18 @@ impl Setting {
     }
 }
 
-/// Forms a steady cluster. If the shape rotates the management token, also returns the token that is being replaced.
-async fn form(shape: Shape) -> (FakeKube, Option<String>) {
+/// A steady cluster. If its shape rotates the management token, also the token that is being replaced.
+type Formed = (FakeKube, Option<String>);
+
+/// A fork of the cluster of this shape, which is formed only once.
+async fn formed(shape: Shape) -> Formed {
+    static FORMED: Mutex<BTreeMap<Shape, Arc<OnceCell<Formed>>>> = Mutex::new(BTreeMap::new());
+    let cell = Arc::clone(FORMED.lock().unwrap().entry(shape).or_default());
+    let (platform, old_token) = cell.get_or_init(|| Box::pin(form(shape))).await;
+    (platform.fork(), old_token.clone())
+}
+
+async fn form(shape: Shape) -> Formed {
     let mut spec = if shape.rotates_token {
         json!({"servers": shape.servers})
     } else {
@@ -179,13 +189,14 @@ struct Simulation {
     has_escaped: bool,
 }
 
-impl Simulation {
-    fn new(
-        setting: Setting,
-        random: Random,
-        platform: FakeKube,
-        old_token: Option<String>,
-    ) -> Self {
+impl Simulator for Simulation {
+    const TEST: &'static str = "random_edits_reach";
+
+    async fn draw(seed: u64) -> Self {
+        let mut random = Random(seed);
+        let setting = Setting::draw(seed, &mut random);
+        let (platform, old_token) = formed(setting.shape).await;
+
         let mut world = platform.world();
         world.admission = setting.admission;
         world.kubelet_delay = setting.kubelet_delay;
@@ -218,7 +229,8 @@ impl Simulation {
         }
     }
 
-    async fn run(&mut self) {
+    async fn play(&mut self) {
+        self.timeline.note(&format!("{:?}", self.setting));
         if self.old_token.is_some() {
             rounds(&self.platform, self.random.below(12)).await;
         }
@@ -280,12 +292,8 @@ impl Simulation {
             },
         )
         .await;
-        crate::ended(&self.platform, self.setting.shape.servers, "the end");
+        self.timeline.runner.check_end(self.setting.shape.servers);
         let world = self.platform.world();
-        assert!(
-            world.agents.lost().is_empty(),
-            "an acknowledged write was lost"
-        );
         for key in ["log_level", "enable_debug", "log_file"] {
             assert!(
                 world
@@ -297,6 +305,12 @@ impl Simulation {
         }
     }
 
+    fn runner(&self) -> &Runner {
+        &self.timeline.runner
+    }
+}
+
+impl Simulation {
     fn edit(&mut self) -> Edit {
         let mut edits = self.random.pick(&[
             edits::good,
@@ -510,33 +524,7 @@ impl Simulation {
     }
 }
 
-#[tokio::test]
-async fn random_edits_reach_agents_in_rollout_order_and_bad_edits_are_rolled_back() {
-    let first = number("FIRST");
-    let found: &[u64] = if first.is_none() { &FOUND } else { &[] };
-    let first = first.unwrap_or(0);
-    let mut clusters = BTreeMap::new();
-    let mut broken = Vec::new();
-    for seed in (first..first + number("SEEDS").unwrap_or(SEEDS)).chain(found.iter().copied()) {
-        let mut random = Random(seed);
-        let setting = Setting::draw(seed, &mut random);
-        let (start, old_token) = match clusters.entry(setting.shape) {
-            Entry::Occupied(entry) => entry.into_mut(),
-            Entry::Vacant(entry) => entry.insert(Box::pin(form(setting.shape)).await),
-        };
-
-        let mut simulation = Simulation::new(setting, random, start.fork(), old_token.clone());
-        if AssertUnwindSafe(Box::pin(simulation.run()))
-            .catch_unwind()
-            .await
-            .is_err()
-        {
-            println!(
-                "seed {seed}; again: FIRST={seed} SEEDS=1\n{setting:?}\n{}",
-                simulation.timeline.story()
-            );
-            broken.push(seed);
-        }
-    }
-    assert_eq!(broken, [0; 0], "seeds that break a rule");
+#[test]
+fn random_edits_reach_agents_in_rollout_order_and_bad_edits_are_rolled_back() {
+    simulator::run::<Simulation>(&simulator::seeds(SEEDS, &FOUND));
 }

@@ -1,39 +1,22 @@
 //! The operator against a Kubernetes in memory, with random faults from a seed.
 
-use std::collections::BTreeMap;
-use std::panic::{AssertUnwindSafe, catch_unwind};
-
-use crate::fake_kube::{CUTS, Cut, FakeKube, PLACE, Reconciled, STALE_TURNS_MAX, TYPO};
-use operator::controller::Worker;
 use operator::plan::Step;
 use serde_json::json;
 
-/// Minimum number of seeds. `SEEDS=5000` runs more, and `SEED=N` runs one.
+use crate::fake_kube::{CUTS, Cut, FakeKube, Reconciled, STALE_TURNS_MAX, TYPO};
+use crate::simulator::{self, Random, Runner, Simulator};
+
+/// Seeds of an ordinary run.
 const SEEDS: u64 = 12;
 
+/// Seeds that once failed, without [`Run::races`] and with them.
+const FOUND: [u64; 7] = [143, 374, 549, 1059, 1204, 1625, 1820];
+const FOUND_WITH_RACES: [u64; 12] = [
+    62, 378, 634, 831, 1706, 1790, 3394, 3431, 3454, 4073, 4234, 4657,
+];
+
 /// Number of seeds from which a run is expected to include every kind of fault.
-const SEEDS_WITH_ALL_FAULTS: u64 = 60;
-
-/// splitmix64: the same numbers on every platform.
-pub(crate) struct Random(pub(crate) u64);
-
-impl Random {
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
-    }
-
-    pub(crate) fn below(&mut self, end: usize) -> usize {
-        usize::try_from(self.next() % u64::try_from(end).unwrap()).unwrap()
-    }
-
-    pub(crate) fn pick<T: Copy>(&mut self, from: &[T]) -> T {
-        from[self.below(from.len())]
-    }
-}
+const SEEDS_WITH_ALL_FAULTS: usize = 60;
 
 /// Faults while operators are working.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -103,19 +86,18 @@ struct Run {
     is_unchecked: bool,
     /// Whether a manual scale-down is about to delete pods that the next reconcile still sees.
     is_scaled_by_hand: bool,
-    operators: [Worker; 2],
+    runner: Runner,
     /// Whether two operators take turns.
     rivals: bool,
     servers: usize,
-    story: Vec<String>,
-    faults: BTreeMap<Fault, usize>,
-    reconciles: usize,
     /// Number of used tokens.
     tokens: usize,
 }
 
-impl Run {
-    fn new(seed: u64) -> Self {
+impl Simulator for Run {
+    const TEST: &'static str = "safety_rules_hold";
+
+    async fn draw(seed: u64) -> Self {
         let mut random = Random(seed);
         let servers = random.pick(&[1, 3, 3, 3, 5]);
         let platform = FakeKube::new(json!({"servers": servers}));
@@ -136,37 +118,49 @@ impl Run {
             races,
             is_unchecked: false,
             is_scaled_by_hand: false,
-            operators: [platform.operator(), platform.operator()],
+            runner: Runner::new(&platform),
             platform,
             random,
             hibernations: (!FOUND.contains(&seed)).then_some(Random(!seed)),
             rivals: false,
             servers,
-            story: Vec::new(),
-            faults: BTreeMap::new(),
-            reconciles: 0,
             tokens: 0,
         }
     }
 
+    async fn play(&mut self) {
+        for _ in 0..self.random.below(8) {
+            for _ in 0..self.random.below(30) {
+                self.round().await;
+            }
+            self.strike();
+            self.hibernate_or_wake();
+            self.race();
+        }
+        self.calm().await;
+
+        self.runner.check_end(self.servers);
+        let world = self.platform.world();
+        assert_eq!(world.list("pods").count(), self.servers, "pods");
+        let has_image =
+            |pod: &serde_json::Value| pod["spec"]["containers"][0]["image"] == "agent:9";
+        assert!(world.list("pods").all(has_image), "the wanted image");
+    }
+
+    fn runner(&self) -> &Runner {
+        &self.runner
+    }
+}
+
+impl Run {
     async fn round(&mut self) -> Reconciled {
         let first = if self.rivals { self.random.below(2) } else { 0 };
-        let active = &self.operators[first];
-        let other = &self.operators[1 - first];
         let is_fresh =
             self.platform.world().sees_all() & !std::mem::take(&mut self.is_scaled_by_hand);
-        let reconciled = self.platform.round_beside(active, other).await;
+        let reconciled = self.runner.round_of(first).await;
         self.check_config();
         if is_fresh && self.is_ready(&reconciled) {
             self.check_reached();
-        }
-        self.reconciles += 1;
-        let told = format!("  {}: {reconciled:?}", ["A", "B"][first]);
-        if self.story.last() != Some(&told) {
-            self.story.push(told);
-        }
-        if reconciled == Reconciled::Died {
-            self.operators[first] = self.platform.operator();
         }
         reconciled
     }
@@ -257,8 +251,12 @@ impl Run {
             }
             _ => (0..count).for_each(|_| self.platform.world().turn()),
         }
-        self.story.push(format!("{fault:?} {count}"));
-        *self.faults.entry(fault).or_default() += 1;
+        self.record(fault, count);
+    }
+
+    fn record(&mut self, fault: Fault, detail: impl std::fmt::Display) {
+        self.runner.note(&format!("{fault:?} {detail}"));
+        self.runner.count(&format!("{fault:?}"));
     }
 
     fn strike(&mut self) {
@@ -268,10 +266,8 @@ impl Run {
             fault = Fault::CallCut(self.random.pick(&CUTS));
         }
         let number = self.random.below(self.servers);
-        let struck = self.apply(fault, number);
-        self.story.push(format!("{fault:?} {number}: {struck}"));
-        if struck {
-            *self.faults.entry(fault).or_default() += 1;
+        if self.apply(fault, number) {
+            self.record(fault, number);
         }
     }
 
@@ -285,8 +281,7 @@ impl Run {
         }
         let hibernate = random.below(3) > 0;
         self.change("hibernate", json!(hibernate));
-        self.story.push(format!("hibernate: {hibernate}"));
-        *self.faults.entry(Fault::Hibernated).or_default() += 1;
+        self.record(Fault::Hibernated, hibernate);
     }
 
     fn apply(&mut self, fault: Fault, number: usize) -> bool {
@@ -300,7 +295,7 @@ impl Run {
                 let back = 1 + self.random.below(STALE_TURNS_MAX);
                 self.platform.world().stale = back;
             }
-            Fault::OperatorReplaced => self.operators[0] = self.platform.operator(),
+            Fault::OperatorReplaced => self.runner.restart_operator(),
             Fault::SecondOperator => self.rivals = !self.rivals,
             Fault::Scaled => {
                 let by = self.random.pick(&[-2, 2]);
@@ -420,21 +415,27 @@ impl Run {
 
     /// Does what the condition asks an administrator to do.
     fn person(&mut self) {
-        let mut world = self.platform.world();
+        if let Some((field, value)) = self.remedy() {
+            self.runner.note(&format!("a person sets {field}: {value}"));
+            self.change(field, value);
+        }
+    }
+
+    /// The field of the spec that the condition asks to change, and its new value.
+    fn remedy(&mut self) -> Option<(&'static str, serde_json::Value)> {
+        let world = self.platform.world();
         let text = world.condition("Stalled");
         if !text.starts_with("True") {
-            return;
+            return None;
         }
         if text.contains("correct spec.config")
             && !world.cluster()["spec"]["config"][TYPO].is_null()
         {
-            self.story.push("a person corrects spec.config".into());
-            return world.change("config", json!({}));
+            return Some(("config", json!({})));
         }
         if let Some((_, rest)) = text.split_once("set spec.servers to ") {
             self.servers = rest[..1].parse().unwrap();
-            self.story.push("a person sets spec.servers".into());
-            return world.change("servers", json!(self.servers));
+            return Some(("servers", json!(self.servers)));
         }
         let code = text
             .split("\"token\":\"")
@@ -449,15 +450,12 @@ impl Run {
                         || text.starts_with(&format!("True OtherCluster: {server} "))
                 };
                 let mut servers = (0..7).map(|number| format!("demo-server-{number}"));
-                let Some(server) = servers.find(kept) else {
-                    return;
-                };
+                let server = servers.find(kept)?;
                 self.tokens += 1;
                 json!({"moveAside": {"server": server, "token": format!("t{}", self.tokens)}})
             }
         };
-        self.story.push(format!("a person: {recovery}"));
-        world.change("recovery", recovery);
+        Some(("recovery", recovery))
     }
 
     /// Ends all faults and waits for a steady cluster.
@@ -471,161 +469,46 @@ impl Run {
             world.change("hibernate", json!(false));
             world.change("image", json!("agent:9"));
         }
-        self.story.push("calm".into());
-        let mut reconciled = Reconciled::Died;
+        self.runner.note("calm");
         for round in 0..600 {
-            reconciled = self.round().await;
-            match reconciled {
-                _ if self.is_ready(&reconciled) => break,
-                // Intervene only every 20 rounds, because some problems heal without an administrator.
-                _ if round % 20 == 19 => self.person(),
-                _ => {}
+            let reconciled = self.round().await;
+            if self.is_ready(&reconciled) {
+                return;
+            }
+            // Intervene only every 20 rounds, because some problems heal without an administrator.
+            if round % 20 == 19 {
+                self.person();
             }
         }
-        let world = self.platform.world();
-        assert_eq!(
-            reconciled,
-            Reconciled::Step(Step::Steady),
-            "the cluster does not converge: {}",
-            world.condition("Stalled")
-        );
-        assert_eq!(
-            world.agents.flagged(),
-            0,
-            "a server still runs with -bootstrap"
-        );
-        assert_eq!(world.agents.formed, 1, "clusters formed");
-        assert_eq!(world.agents.voters_anywhere(), self.servers, "voters");
-        assert_eq!(world.list("pods").count(), self.servers, "pods");
-        let majority = u32::try_from(self.servers / 2 + 1).unwrap();
-        assert_eq!(world.agents.min_quorum(), majority, "autopilot's MinQuorum");
-        assert!(
-            world.agents.lost().is_empty(),
-            "an acknowledged write was lost"
-        );
-        assert!(
-            !world.agents.has_lost_address(),
-            "Ready with a lost address"
-        );
-        assert!(world.get("configmaps", "demo-bootstrap-permit").is_none());
-        assert!(world.condition("Ready").starts_with("True"));
-        let images = world
-            .list("pods")
-            .filter(|pod| pod["spec"]["containers"][0]["image"] == "agent:9");
-        assert_eq!(images.count(), self.servers, "the wanted image");
-    }
-
-    async fn run(&mut self) {
-        for _ in 0..self.random.below(8) {
-            for _ in 0..self.random.below(30) {
-                self.round().await;
-            }
-            self.strike();
-            self.hibernate_or_wake();
-            self.race();
-        }
-        self.calm().await;
-        let status = self.platform.world().cluster()["status"].clone();
-        assert_eq!(status["phase"], "Running", "{}", PLACE.1);
+        panic!("the cluster does not converge");
     }
 }
-
-/// Runs the simulation for one seed, and returns its final state. Prints the story on a failure, or if `tell` is set.
-fn simulate(seed: u64, tell: bool) -> Run {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .unwrap();
-    let context = runtime.enter();
-    let mut run = Run::new(seed);
-    drop(context);
-    let ended = catch_unwind(AssertUnwindSafe(|| runtime.block_on(run.run())));
-    if ended.is_err() || tell {
-        let writes = run.platform.world().writes.clone();
-        println!("{}", run.story.join("\n"));
-        let last = writes.len().saturating_sub(40);
-        println!("last writes: {:#?}", &writes[last..]);
-    }
-    assert!(
-        ended.is_ok(),
-        "seed {seed}; again: SEED={seed} cargo test -p operator --test kube safety_rules_hold"
-    );
-    run
-}
-
-pub(crate) fn number(variable: &str) -> Option<u64> {
-    let text = std::env::var(variable).ok()?;
-    Some(
-        text.parse()
-            .unwrap_or_else(|_| panic!("{variable} must be a number, not {text:?}")),
-    )
-}
-
-/// Seeds that once failed, without [`Run::races`] and with them.
-const FOUND: [u64; 7] = [143, 374, 549, 1059, 1204, 1625, 1820];
-const FOUND_WITH_RACES: [u64; 12] = [
-    62, 378, 634, 831, 1706, 1790, 3394, 3431, 3454, 4073, 4234, 4657,
-];
 
 /// A separate test, so that it runs in parallel with the next one.
 #[test]
 fn seeds_that_failed_in_the_past_now_pass() {
-    let fails = |seed: &u64| catch_unwind(|| simulate(*seed, false)).is_err();
-    let found = FOUND.into_iter().chain(FOUND_WITH_RACES);
-    assert_eq!(Vec::from_iter(found.filter(fails)), [0; 0]);
+    simulator::run::<Run>(&[&FOUND[..], &FOUND_WITH_RACES].concat());
 }
 
 #[test]
 fn safety_rules_hold_under_random_faults() {
-    if let Some(seed) = number("SEED") {
-        simulate(seed, true);
-        return;
-    }
-    let mut broken = Vec::new();
-    let first = number("FIRST").unwrap_or(0);
-    let seeds = number("SEEDS").unwrap_or(0).max(SEEDS);
-    let mut faults: BTreeMap<Fault, usize> = BTreeMap::new();
-    let mut reconciles = 0;
-    let mut writes = 0;
-    for seed in first..first + seeds {
-        let Ok(run) = catch_unwind(|| simulate(seed, false)) else {
-            broken.push(seed);
-            continue;
-        };
-        reconciles += run.reconciles;
-        writes += run.platform.world().writes.len();
-        for (fault, times) in run.faults {
-            *faults.entry(fault).or_default() += times;
-        }
-    }
-    let kinds: Vec<_> = faults
-        .iter()
-        .map(|(fault, times)| format!("{fault:?} {times}"))
-        .collect();
+    let seeds = simulator::seeds(SEEDS, &[]);
+    let counts = simulator::run::<Run>(&seeds);
     assert!(
-        broken.is_empty(),
-        "seeds that break a rule, or never end: {broken:?}"
-    );
-    println!(
-        "{seeds} runs, {reconciles} reconciles, {writes} writes, no rule broken; faults: {}",
-        kinds.join(", ")
-    );
-    assert!(
-        seeds < SEEDS_WITH_ALL_FAULTS || kinds.len() > 20,
-        "only {kinds:?}"
+        seeds.len() < SEEDS_WITH_ALL_FAULTS || counts.kinds().count() > 21,
+        "only {counts}"
     );
 }
 
 #[test]
 #[ignore = "make test-all"]
 fn the_same_seed_gives_the_same_run() {
+    let summary = |run: &Run| {
+        let log = run.runner.log();
+        (log, run.platform.world().writes.clone())
+    };
     for seed in [1, 2, 3] {
-        let first = simulate(seed, false);
-        let second = simulate(seed, false);
-        assert_eq!(first.story, second.story, "seed {seed}");
-        assert_eq!(
-            first.platform.world().writes,
-            second.platform.world().writes
-        );
+        let first = simulator::play(seed, summary).unwrap();
+        assert_eq!(Some(first), simulator::play(seed, summary), "seed {seed}");
     }
 }

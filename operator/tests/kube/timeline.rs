@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use k8s_openapi::jiff::Timestamp;
-use operator::controller::Worker;
 use operator::plan::Step;
 use serde_json::Value;
 
 use crate::fake_kube::{FakeKube, Reconciled, World};
+use crate::simulator::Runner;
 
 /// The shortest trial of the first server.
 const TRIAL_SECONDS_MIN: i64 = 15;
@@ -17,10 +16,7 @@ const PAUSE_SECONDS_MAX: usize = 48;
 
 pub(crate) struct Timeline {
     platform: FakeKube,
-    operator: Worker,
-    /// Takes over while a request of the operator is parked.
-    standby: Worker,
-    start: Timestamp,
+    pub(crate) runner: Runner,
     last: Option<Reconciled>,
     /// The number of consecutive rounds with the same result (ignoring digits), and that result.
     idle: (usize, String),
@@ -28,7 +24,6 @@ pub(crate) struct Timeline {
     unchanged: BTreeMap<String, [Value; 3]>,
     /// The second at which each server got its new settings, in order.
     pub(crate) turns: Vec<i64>,
-    story: Vec<String>,
 }
 
 /// The parts of a server that a restart, a resize and a reload change. None while the pod has no agent.
@@ -43,6 +38,7 @@ fn settings<'a>(world: &'a World, server: &str) -> Option<[&'a Value; 3]> {
 
 impl Timeline {
     pub(crate) fn new(platform: &FakeKube) -> Self {
+        let runner = Runner::new(platform);
         let world = platform.world();
         let servers =
             (0..world.agents.desired.servers).map(|ordinal| format!("demo-server-{ordinal}"));
@@ -51,24 +47,17 @@ impl Timeline {
         });
         Timeline {
             platform: platform.clone(),
-            operator: platform.operator(),
-            standby: platform.operator(),
-            start: world.now,
+            runner,
             last: None,
             idle: (0, String::new()),
             unchanged: unchanged.collect(),
             turns: Vec::new(),
-            story: Vec::new(),
         }
     }
 
     /// Time since the start.
     pub(crate) fn seconds(&self) -> i64 {
-        self.platform
-            .world()
-            .now
-            .duration_since(self.start)
-            .as_secs()
+        self.runner.seconds()
     }
 
     /// The step of the last round.
@@ -81,37 +70,24 @@ impl Timeline {
 
     /// Adds an event to the story. The next round follows without a pause.
     pub(crate) fn note(&mut self, event: &str) {
-        self.story.push(format!("{:4} s  {event}", self.seconds()));
+        self.runner.note(event);
         self.idle.0 = 0;
     }
 
     /// The log of the run, to print for a failed test.
     pub(crate) fn story(&self) -> String {
-        let stalled = self.platform.world().condition("Stalled");
-        format!(
-            "{}\n{:4} s  Stalled: {stalled}",
-            self.story.join("\n"),
-            self.seconds()
-        )
+        self.runner.log()
     }
 
     pub(crate) async fn round(&mut self) {
-        let reconciled = self
-            .platform
-            .round_beside(&self.operator, &self.standby)
-            .await;
+        let reconciled = self.runner.round().await;
         self.record_turns();
-        if reconciled == Reconciled::Died {
-            self.operator = self.platform.operator();
-        }
 
-        let text = format!("  {reconciled:?}");
-        let kind = text.replace(|c: char| c.is_ascii_digit(), "");
+        let kind = format!("{reconciled:?}").replace(|c: char| c.is_ascii_digit(), "");
         if kind == self.idle.1 {
             self.idle.0 += 1;
         } else {
-            self.note(&text);
-            self.idle.1 = kind;
+            self.idle = (0, kind);
         }
         self.last = Some(reconciled);
     }

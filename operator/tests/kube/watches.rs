@@ -18,7 +18,7 @@ use crate::fake_kube::FakeKube;
 use crate::fake_kube::watches::{Break, Watched};
 use crate::image_check::settled;
 use crate::security::unprotected;
-use crate::simulation::{Random, number};
+use crate::simulator::{Random, number};
 
 /// Seeds of an ordinary run. `SEEDS=2000` runs more, from `FIRST` on.
 const SEEDS: u64 = 3;

@@ -6,7 +6,7 @@ use super::chart::{self, Dependency, Resource};
 use super::fields::{CLUSTER, Edit, is_valid_change};
 use crate::fake_kube::Outage;
 use crate::security::unprotected;
-use crate::simulation::Random;
+use crate::simulator::Random;
 
 /// Every disturbance of a day ends by this second, and the next day begins with a steady cluster. So the delays of one pod cannot
 /// add up to the deadline of 600 s, after which `Stalled` would be correct.

@@ -1,12 +1,10 @@
 //! Runs simulated days on a fake Kubernetes with an operator, and checks the invariants continuously.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::fmt;
-use std::ops::AddAssign;
 
 use agent_client::tls::pem;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
-use operator::controller::{Worker, consul_objects};
+use operator::controller::consul_objects;
 use operator::plan::Step;
 use serde_json::{Value, json};
 
@@ -14,6 +12,7 @@ use super::chart::Resource;
 use super::fields::admit;
 use super::script::{Action, DISTURBED_SECONDS_MAX, Day, Mishap};
 use crate::fake_kube::{Cut, FakeKube, Objects, Outage, PLACE, Reconciled};
+use crate::simulator::Runner;
 
 /// Maximum time without progress after the last disturbance. It allows for one automatic retry after two minutes.
 const STANDSTILL_SECONDS_MAX: i64 = 200;
@@ -30,24 +29,13 @@ const FAILED_SECONDS: i64 = 10;
 /// Time without a leader that still counts as an election.
 const ELECTION_SECONDS_MAX: i64 = 3;
 
-/// How much a runner has simulated.
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Totals {
-    pub(super) days: usize,
-    pub(super) reconciles: usize,
-    /// Time in which Kubernetes ran second by second.
-    pub(super) simulated: SignedDuration,
-    /// Time in which certificates aged and nothing else happened.
-    pub(super) skipped: SignedDuration,
-}
-
-pub(super) struct Runner {
+pub(super) struct Days {
     pub(super) platform: FakeKube,
-    pub(super) totals: Totals,
+    /// Its seconds count from the start of the day.
+    pub(super) runner: Runner,
     operator: Operator,
     /// Minimum time between two reconciles of the cluster. A longer time skips short-lived states and makes the test faster.
     reaction_seconds: i64,
-    start_of_day: Timestamp,
     /// The rest of the day's actions, in order.
     agenda: VecDeque<(i64, Action)>,
     /// The second of the day at which the last action or outage so far ends.
@@ -61,14 +49,10 @@ pub(super) struct Runner {
     /// The applied resources by name, with the time of their next reconcile.
     resources: BTreeMap<&'static str, (Resource, Timestamp)>,
     quorum: Quorum,
-    story: Vec<String>,
-    /// The last line of the story about each subject, without numbers.
-    told: BTreeMap<&'static str, String>,
 }
 
 /// One process of the operator.
 struct Operator {
-    clusters: Worker,
     resources: consul_objects::Worker,
     runs_from: Timestamp,
     /// Writes after which the process ends, and the seconds until the next one starts.
@@ -91,36 +75,13 @@ enum Quorum {
     Waived,
 }
 
-impl AddAssign for Totals {
-    fn add_assign(&mut self, other: Self) {
-        self.days += other.days;
-        self.reconciles += other.reconciles;
-        self.simulated += other.simulated;
-        self.skipped += other.skipped;
-    }
-}
-
-impl fmt::Display for Totals {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{} ordinary days with {} reconciles and {:.1} hours of activity; certificates aged for {} days",
-            self.days,
-            self.reconciles,
-            self.simulated.as_secs_f64() / 3600.0,
-            self.skipped.as_hours() / 24
-        )
-    }
-}
-
 impl Operator {
-    fn start(platform: &FakeKube, runs_from: Timestamp) -> Self {
-        let clusters = platform.operator();
-        let mut resources = operator::controller::consul_objects::Worker::new(clusters.context());
+    /// Adds the other controllers to the runner's operator, which has just started.
+    fn start(platform: &FakeKube, runner: &Runner, runs_from: Timestamp) -> Self {
+        let mut resources = consul_objects::Worker::new(runner.operator().context());
         let clock = platform.clone();
         resources.now = Box::new(move || clock.world().now);
         Operator {
-            clusters,
             resources,
             runs_from,
             restart: None,
@@ -138,12 +99,12 @@ impl Operator {
     }
 }
 
-impl Runner {
-    /// A runner without a ConsulCluster.
+impl Days {
+    /// Days that begin without a ConsulCluster.
     pub(super) fn empty(reaction_seconds: i64) -> Self {
         let platform = FakeKube::new(json!({}));
         platform.world().delete_cluster();
-        Runner::new(platform, reaction_seconds)
+        Days::new(platform, reaction_seconds)
     }
 
     pub(super) fn new(platform: FakeKube, reaction_seconds: i64) -> Self {
@@ -156,12 +117,12 @@ impl Runner {
         let now = world.now;
         drop(world);
 
-        Runner {
-            operator: Operator::start(&platform, now),
+        let runner = Runner::new(&platform);
+        Days {
+            operator: Operator::start(&platform, &runner, now),
+            runner,
             platform,
             reaction_seconds,
-            totals: Totals::default(),
-            start_of_day: now,
             agenda: VecDeque::new(),
             disturbed_until: 0,
             last_progress: 0,
@@ -169,14 +130,7 @@ impl Runner {
             mishaps: Vec::new(),
             resources: BTreeMap::new(),
             quorum: Quorum::Awaited,
-            story: Vec::new(),
-            told: BTreeMap::new(),
         }
-    }
-
-    /// The log of the simulation, to print for a failed seed.
-    pub(super) fn story(&self) -> String {
-        self.story.join("\n")
     }
 
     /// Runs until the day's actions have happened and every resource matches its spec.
@@ -206,7 +160,6 @@ impl Runner {
             world.uses_current_certificates(),
             "an agent has not loaded its new certificate"
         );
-        self.totals.simulated += world.now.duration_since(self.start_of_day);
     }
 
     /// Runs the periodic reconciles, which are due within a minute. Only these propagate a cluster edit to a token's Secret.
@@ -221,7 +174,7 @@ impl Runner {
 
     /// Seconds since the start of the day.
     fn second(&self) -> i64 {
-        self.now().duration_since(self.start_of_day).as_secs()
+        self.runner.seconds()
     }
 
     /// Skips a quarter of the lifetime of the servers' certificate. The operator renews it when a third is left.
@@ -245,14 +198,12 @@ impl Runner {
             );
         }
         world.now += skipped;
-        self.totals.skipped += skipped;
     }
 
     fn begin(&mut self, day: &Day) {
-        self.totals.days += 1;
-        self.start_of_day = self.now();
-        self.story
-            .push(format!("day {}, {}", self.totals.days, self.start_of_day));
+        self.runner.count("days");
+        self.runner.reset_seconds();
+        self.note(&format!("a new day, {}", self.now()));
 
         self.agenda = day.actions.iter().cloned().collect();
         let actions = self.agenda.make_contiguous();
@@ -428,14 +379,14 @@ impl Runner {
     async fn reconcile_cluster(&mut self) {
         let restart = self.operator.restart.take();
         self.platform.world().cut = restart.map(|(writes, _)| (writes, Cut::DiesAfter));
-        let worker = &self.operator.clusters;
-        let reconciled = self.platform.round_beside(worker, worker).await;
-        self.totals.reconciles += 1;
+        let reconciled = self.runner.round().await;
         self.operator.is_steady = reconciled == Reconciled::Step(Step::Steady);
 
         if let Some((_, down_seconds)) = restart {
             self.platform.world().cut = None;
-            self.operator = Operator::start(&self.platform, after(self.now(), down_seconds));
+            self.runner.restart_operator();
+            let runs_from = after(self.now(), down_seconds);
+            self.operator = Operator::start(&self.platform, &self.runner, runs_from);
         }
         if let Reconciled::Failed(error) = reconciled {
             self.note_change("error", &error);
@@ -470,7 +421,7 @@ impl Runner {
         }
     }
 
-    /// Checks rule 25: no resource becomes `Stalled`. Also adds the status and new Events to the story.
+    /// Checks rule 25: no resource becomes `Stalled`. Also adds the status and new Events to the log.
     fn check_status(&mut self, subject: &'static str, resource: &Value) {
         let events = std::mem::take(&mut self.platform.world().events);
         if !events.is_empty() {
@@ -520,14 +471,11 @@ impl Runner {
     }
 
     fn note(&mut self, event: &str) {
-        self.story.push(format!("{:4} s  {event}", self.second()));
+        self.runner.note(event);
     }
 
     fn note_change(&mut self, subject: &'static str, text: &str) {
-        let words = text.replace(|c: char| c.is_ascii_digit(), "");
-        if self.told.get(subject) != Some(&words) {
-            self.note(&format!("  {subject}: {text}"));
-            self.told.insert(subject, words);
+        if self.runner.note_change(subject, text) {
             self.last_progress = self.second();
         }
     }
