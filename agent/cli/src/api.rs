@@ -101,6 +101,15 @@ impl ServerFlags {
 impl ApiFlags {
     /// Builds a client from flags and environment variables; flags take precedence.
     pub(crate) fn client(&self, io: &mut Io<'_>) -> Result<Client, Failure> {
+        let client = self.client_without_token(io)?;
+        match self.token(&|name| variable(io.env, name))? {
+            Some(token) => client.with_token(&token).map_err(Failure::because("token")),
+            None => Ok(client),
+        }
+    }
+
+    /// Like [`ApiFlags::client`], but the client sends no ACL token.
+    pub(crate) fn client_without_token(&self, io: &mut Io<'_>) -> Result<Client, Failure> {
         let wrong = || Failure::because("Error connecting to Consul agent");
         let variables = io.env;
         let env = |name: &str| variable(variables, name);
@@ -143,11 +152,7 @@ impl ApiFlags {
             Some(auth) => client.with_basic_auth(&auth),
             None => Ok(client),
         };
-        let client = client.map_err(Failure::because("CONSUL_HTTP_AUTH"))?;
-        match self.token(&env)? {
-            Some(token) => client.with_token(&token).map_err(Failure::because("token")),
-            None => Ok(client),
-        }
+        client.map_err(Failure::because("CONSUL_HTTP_AUTH"))
     }
 
     /// Loads the token that [`ApiFlags::client`] sends, and caches it, because the token file may be a pipe that can be read only

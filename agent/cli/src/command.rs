@@ -90,6 +90,7 @@ pub(crate) enum Command {
     Lock(lock::Flags),
     /// Exchanges a bearer token for an ACL token
     #[command(example = "login -method=ci -bearer-token-file=ci.jwt -token-sink-file=ci.token")]
+    #[command(example = "login -renew -method=pods -bearer-token-file=jwt -token-sink-file=token")]
     Login(acl::LoginFlags),
     /// Deletes an ACL token that login created
     #[command(example = "logout -token-file=ci.token")]

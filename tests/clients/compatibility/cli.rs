@@ -148,7 +148,7 @@ const ROWS: &[(&str, Status, &str)] = &[
     (
         "login",
         Differs,
-        "methods `kubernetes`, `jwt` and `oidc`; prints the address of the login page, and starts no browser",
+        "methods `kubernetes`, `jwt` and `oidc`; prints the address of the login page, and starts no browser; adds `-renew`",
     ),
     ("logout", Same, ""),
     (

@@ -1,11 +1,14 @@
 //! `agent login` and `agent logout`: ACL tokens from auth methods.
 
+mod renewal;
+mod sidecar;
+
 use clap::Args;
 use serde_json::{Map, Value, json};
 
 use super::super::api::{ApiFlags, ServerFlags};
 use super::super::ignored::{self, Rule};
-use super::super::{CommandResult, Failure, Io, Line};
+use super::super::{CommandResult, Failure, Io, Line, flags};
 use super::{Call, oidc_login, text};
 use agent_client::api;
 
@@ -35,6 +38,9 @@ pub(crate) struct LoginFlags {
     /// Metadata for the token's description: KEY=VALUE; may be repeated
     #[arg(long)]
     meta: Vec<String>,
+    /// Keep running: replace the token in the file after half of its lifetime or if it is deleted, and log out on SIGTERM
+    #[arg(long)]
+    renew: Option<bool>,
 }
 
 /// Runs the command.
@@ -65,6 +71,14 @@ pub(crate) async fn login(flags: LoginFlags, line: &Line<'_>, io: &mut Io<'_>) -
     for pair in &flags.meta {
         let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
         meta.insert(key.to_owned(), json!(value));
+    }
+
+    if flags::on(flags.renew) {
+        if is_oidc {
+            let text = "Cannot use '-renew' flag with '-type=oidc', because each login needs a browser";
+            return Err(Failure::Usage(text.to_owned()));
+        }
+        return sidecar::run(&flags, meta, io).await;
     }
 
     let call = Call::new(&flags.api, &flags.server, io)?;

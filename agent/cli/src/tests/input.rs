@@ -231,6 +231,18 @@ fn login_sets_mode_0600_on_an_existing_token_sink_file() {
 }
 
 #[test]
+fn login_with_renew_refuses_a_browser_login_and_a_sink_that_is_no_regular_file() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let sink = directory.path().display();
+    let line = format!("login -renew -method=m -token-sink-file={sink}");
+
+    let error = bad(&format!("{line} -type=oidc"), &[]);
+    assert!(error.contains("Cannot use '-renew'"), "{error}");
+    let error = bad(&format!("{line} -bearer-token-file=jwt"), &[]);
+    assert!(error.contains("is not a regular file"), "{error}");
+}
+
+#[test]
 fn login_needs_a_bearer_token() {
     let file = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(file.path(), "\u{feff}\r\n").expect("written");

@@ -14,6 +14,7 @@ pub(crate) mod issuer;
 mod jwks;
 mod kubernetes;
 mod oidc;
+mod renew;
 
 use issuer::{Issuer, now};
 

@@ -1,0 +1,170 @@
+//! `agent login -renew`: the requests, files and signals of the [renewal](super::renewal).
+
+use std::fs;
+use std::io;
+use std::time::Duration;
+
+use hyper::StatusCode;
+use jiff::Timestamp;
+use serde_json::{Map, Value};
+
+use super::renewal::{self, Logins, Token};
+use super::{Call, LoginFlags, exchange, text, write};
+use crate::child_process::StopSignals;
+use crate::{CommandResult, Failure, Io};
+use agent_client::api::{self, Request};
+use agent_client::{Client, Error};
+
+/// Timeout of a request. It covers an election, and leaves time for the logout within the grace period of a pod.
+const REQUEST_TIME_MAX: Duration = Duration::from_secs(10);
+
+struct Sidecar<'a, 'io> {
+    flags: &'a LoginFlags,
+    meta: Map<String, Value>,
+    io: &'a mut Io<'io>,
+}
+
+/// Runs until SIGTERM or SIGINT.
+pub(super) async fn run(
+    flags: &LoginFlags,
+    meta: Map<String, Value>,
+    io: &mut Io<'_>,
+) -> CommandResult {
+    let sink = &flags.token_sink_file;
+    if fs::symlink_metadata(sink).is_ok_and(|found| !found.is_file()) {
+        return Err(Failure::Message(format!(
+            "-renew replaces {sink}, which is not a regular file: set -token-sink-file to a file in a writable directory"
+        )));
+    }
+    // Report wrong connection flags at once, because no retry can help.
+    flags.api.client_without_token(io)?;
+
+    let mut signals =
+        StopSignals::listen().map_err(Failure::because("Error listening for signals"))?;
+    let inherited = agent_env::text_file::read(sink).ok();
+    let inherited = inherited.filter(|secret| uuid::Uuid::try_parse(secret).is_ok());
+    let mut sidecar = Sidecar { flags, meta, io };
+    renewal::run(&mut sidecar, inherited, signals.next())
+        .await
+        .map_err(Failure::Message)?;
+
+    // A reader must not take the dead token for that of the next run. The file is missing if no login has succeeded.
+    let _ = fs::remove_file(sink);
+    Ok(0)
+}
+
+impl Sidecar<'_, '_> {
+    /// A new client, so that renewed certificates and CA bundles take effect. It ignores `CONSUL_HTTP_TOKEN_FILE`, which may name
+    /// the sink file.
+    fn client(&mut self) -> Result<Client, String> {
+        let client = self.flags.api.client_without_token(self.io);
+        Ok(client.map_err(message)?.with_timeout(REQUEST_TIME_MAX))
+    }
+
+    /// Sends a request that needs no permission, and returns whether its token was accepted. Errors start with `failed`.
+    async fn send_as(
+        &mut self,
+        secret: &str,
+        request: Request<Value>,
+        failed: &str,
+    ) -> Result<bool, String> {
+        let explain = |error: Error| format!("{failed}: {error}");
+        let client = self.client()?.with_token(secret).map_err(explain)?;
+        let request = request.params(self.flags.server.params());
+        match client.execute(&request).await {
+            Ok(_) => Ok(true),
+            Err(Error::Status { status, .. }) if status == StatusCode::FORBIDDEN => Ok(false),
+            Err(error) => Err(explain(error)),
+        }
+    }
+}
+
+impl Logins for Sidecar<'_, '_> {
+    async fn log_in(&mut self) -> Result<Token, String> {
+        let flags = self.flags;
+        let call = Call {
+            client: self.client()?,
+            params: flags.server.params(),
+        };
+        let token = exchange(flags, self.meta.clone(), &call)
+            .await
+            .map_err(message)?;
+
+        let secret = text(&token, "SecretID").to_owned();
+        let sink = &flags.token_sink_file;
+        if let Err(error) = replace(sink, &secret) {
+            // Each retry would otherwise leave an unused token. The write error is the one to report.
+            let _ = self.log_out(&secret).await;
+            return Err(format!("Error writing token to {sink}: {error}"));
+        }
+
+        let accessor = text(&token, "AccessorID");
+        self.log(&format!("Wrote the token with accessor ID {accessor} to {sink}"));
+        let lifetime = lifetime(&token);
+        Ok(Token { secret, lifetime })
+    }
+
+    async fn is_valid(&mut self, secret: &str) -> Result<bool, String> {
+        self.send_as(secret, api::acl::token_self(), "Error reading token")
+            .await
+    }
+
+    async fn log_out(&mut self, secret: &str) -> Result<(), String> {
+        self.send_as(secret, api::acl::logout(), "Error destroying token")
+            .await
+            .map(drop)
+    }
+
+    fn log(&mut self, text: &str) {
+        self.io.warn(text);
+    }
+}
+
+/// The lifetime of a token. Both times come from the server, so the local clock need not agree with it.
+fn lifetime(token: &Value) -> Option<Duration> {
+    let time = |key| text(token, key).parse::<Timestamp>().ok();
+    let lifetime = time("ExpirationTime")?.duration_since(time("CreateTime")?);
+    Duration::try_from(lifetime).ok()
+}
+
+/// Replaces the sink file atomically, so that a reader never sees an empty or partial token.
+fn replace(sink: &str, secret: &str) -> io::Result<()> {
+    let temporary = format!("{sink}.tmp");
+    write(&temporary, secret)?;
+    fs::rename(temporary, sink)
+}
+
+fn message(failure: Failure) -> String {
+    match failure {
+        Failure::Message(text) | Failure::Usage(text) => text,
+        Failure::Output(error) => error.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn lifetime_is_the_time_from_creation_to_expiration() {
+        let mut token = json!({"CreateTime": "2020-01-01T12:00:00.5+02:00"});
+        assert_eq!(lifetime(&token), None);
+
+        token["ExpirationTime"] = json!("2020-01-01T11:00:00.5Z");
+        assert_eq!(lifetime(&token), Some(Duration::from_secs(3600)));
+    }
+
+    #[test]
+    fn reader_of_the_old_file_gets_the_whole_old_token() {
+        let directory = tempfile::tempdir().unwrap();
+        let sink = directory.path().join("token").display().to_string();
+        replace(&sink, "old").unwrap();
+        let reader = fs::File::open(&sink).unwrap();
+        replace(&sink, "new").unwrap();
+
+        assert_eq!(io::read_to_string(reader).unwrap(), "old");
+        assert_eq!(fs::read_to_string(&sink).unwrap(), "new");
+    }
+}
