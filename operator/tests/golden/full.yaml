@@ -251,6 +251,7 @@ metadata:
 spec:
   type: ClusterIP
   internalTrafficPolicy: Local
+  publishNotReadyAddresses: true
   selector:
     consulcluster.dev/cluster: demo
     consulcluster.dev/role: client-agent

@@ -118,6 +118,8 @@ fn node_service(cluster: &ConsulCluster) -> Service {
     let spec = typed! { ServiceSpec {
         type_: "ClusterIP",
         internal_traffic_policy: "Local",
+        // There is no other endpoint to prefer, so waiting for the probes of a new agent would only prolong a restart.
+        publish_not_ready_addresses: true,
         selector: names::pods(name, "client-agent"),
         ports: [api_ports(cluster), dns_ports().into()].concat(),
     }};
