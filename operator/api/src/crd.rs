@@ -432,11 +432,13 @@ pub struct ConsulClusterSpec {
     #[schemars(length(max = 8))]
     pub topology_spread_constraints: Vec<TopologySpreadConstraint>,
 
-    /// Settings that apply only to the servers. A change restarts them one at a time.
+    /// Settings that apply only to the servers. A change restarts them one at a time, unless it
+    /// only affects reloadable keys in `config`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub server_pods: Option<RoleSettings>,
 
-    /// Settings of the pods of client agents. A change restarts the clients one at a time.
+    /// Settings of the pods of client agents. A change restarts the clients one at a time, unless it
+    /// only affects reloadable keys in `config`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_pods: Option<ClientPods>,
 

@@ -20,6 +20,8 @@ pub const DATA_COPY: &str = "data-copy";
 pub const SERVES: &str = "consulcluster.dev/serves";
 /// Label: hash of the configuration that a pod was started with.
 pub const REVISION: &str = "consulcluster.dev/revision";
+/// Annotation of a workload whose revision hashes from release 0.7.0 cover reloadable settings. It holds pairs `HASH=KEPT_HASH`.
+pub const KEPT_REVISION: &str = "consulcluster.dev/kept-revision";
 /// Annotation of the servers' StatefulSet. It holds the hash of their configuration without the agent's resources, followed by
 /// the revision labels that differ only in those resources.
 pub const RESIZABLE: &str = "consulcluster.dev/resizable-revisions";
@@ -113,6 +115,8 @@ pub const CLONE: &str = "clone.json";
 pub const MOVED: &str = "moved";
 /// Key in the agents' node metadata: hash of the settings that they loaded at their last reload.
 pub const LIVE_SETTINGS: &str = "operator-live-settings";
+/// Key in the node metadata of the DaemonSet's agents. It tells them from other agents whose names look alike.
+pub const NODE_AGENT: &str = "operator-node-agent";
 /// Annotation of volume claims: last `recovery.moveAside` token that was applied to the server.
 pub const MOVED_ASIDE: &str = "consulcluster.dev/moved-aside";
 /// HTTP port of every agent.

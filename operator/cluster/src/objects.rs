@@ -12,6 +12,7 @@ mod metadata;
 mod network_policy;
 mod pod_template;
 mod revision;
+mod role_settings;
 mod secrets;
 mod services;
 mod support;

@@ -25,14 +25,19 @@ pub fn role_config(spec: &ConsulClusterSpec, mode: Mode) -> Option<&Map<String, 
     (!config.is_empty()).then_some(config)
 }
 
-/// The text that a role's own configuration adds to the role's revision hash. Reloadable keys are included, so changing them
-/// restarts the agents. They are not reloaded, because the operator can only test a reload on the servers.
+/// The [`revision_text`] of the role's whole own configuration, including its reloadable keys.
 pub fn role_revision(spec: &ConsulClusterSpec, mode: Mode) -> String {
-    role_config(spec, mode).map_or_else(String::new, |config| {
-        let mut config = json!(config);
-        config.sort_all_objects();
-        format!("\n{config}")
-    })
+    role_config(spec, mode).map_or_else(String::new, revision_text)
+}
+
+/// The text that these settings of a role add to the role's revision hash.
+pub fn revision_text(config: &Map<String, Value>) -> String {
+    if config.is_empty() {
+        return String::new();
+    }
+    let mut config = json!(config);
+    config.sort_all_objects();
+    format!("\n{config}")
 }
 
 /// `spec.config` with the role's own configuration merged over it.

@@ -1,18 +1,20 @@
-//! Splits `spec.config` into reloadable ("live") settings and settings that need a restart. Pure.
+//! Splits `spec.config` and the roles' own `config` into reloadable ("live") settings and settings that need a restart. Pure.
 //!
 //! Node metadata is reloadable and visible in the agent's API. The operator therefore adds a hash of the live settings to it, and
 //! reads the hash back to learn which settings each agent uses.
 
 use agent_types::live_keys::{LIVE_KEYS, is_live};
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
+use crate::agent_config::{self, role_config};
+use crate::plan::Mode;
 use crate::security::{self, AgentAcl};
 use operator_api::crd::{ConsulCluster, Stage};
 
-/// The hash is only added if `node_meta` has at most this many pairs. Agents refuse more than 64, and arguments may add some.
+/// The operator only adds to `node_meta` if it has at most this many pairs. Agents refuse more than 64, and arguments may add some.
 const NODE_META_PAIRS_MAX: usize = 32;
 
-/// `spec.config`, split into settings that need a restart and reloadable settings.
+/// A configuration, split into settings that need a restart and reloadable settings.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Settings {
     /// Settings that an agent only reads at its start, as they are in the spec.
@@ -24,7 +26,7 @@ pub struct Settings {
 impl Settings {
     /// Splits `spec.config`. A key with a deprecated name always needs a restart.
     pub fn of(cluster: &ConsulCluster) -> Self {
-        let config = &crate::agent_config::file(&cluster.spec);
+        let config = &agent_config::file(&cluster.spec);
         let mut live = Map::new();
         let restart = without_live(config, "", &mut live);
         let has_room = live.get("node_meta").map_or(0, pairs) <= NODE_META_PAIRS_MAX;
@@ -37,6 +39,25 @@ impl Settings {
         }
     }
 
+    /// Splits the role's own `config`.
+    pub fn of_role(cluster: &ConsulCluster, mode: Mode) -> Self {
+        let mut settings = Settings::default();
+        let Some(config) = role_config(&cluster.spec, mode) else {
+            return settings;
+        };
+
+        // The agents of all roles get the same hash, so all need room for it.
+        let has_room = [Mode::Server, Mode::Client]
+            .into_iter()
+            .all(|mode| has_room_in_node_meta(cluster, mode));
+        settings.restart = if has_room && accepts_reloads(cluster) {
+            without_live(config, "", &mut settings.live)
+        } else {
+            config.clone()
+        };
+        settings
+    }
+
     /// Hash of the live settings. Empty if there are none.
     pub fn live_hash(&self) -> String {
         if self.live.is_empty() {
@@ -46,6 +67,30 @@ impl Settings {
         live.sort_all_objects();
         crate::plan::hash(&live.to_string())
     }
+}
+
+/// Hash of the live settings of all roles. Empty if there are none.
+///
+/// All agents report this one hash, so a change for one role is checked and rolled out like a change of `spec.config`. The agents
+/// of the other role reload unchanged settings.
+pub fn hash(cluster: &ConsulCluster) -> String {
+    let mut all = Settings::of(cluster);
+    for (field, mode) in [("serverPods", Mode::Server), ("clientPods", Mode::Client)] {
+        let own = Settings::of_role(cluster, mode).live;
+        if !own.is_empty() {
+            all.live.insert(field.to_owned(), json!(own));
+        }
+    }
+    all.live_hash()
+}
+
+/// Whether the operator may add its keys to the node metadata of this role.
+pub fn has_room_in_node_meta(cluster: &ConsulCluster, mode: Mode) -> bool {
+    let spec = &cluster.spec;
+    let configs = [Some(&spec.config), role_config(spec, mode)];
+    let entries = configs.into_iter().flatten().flatten();
+    let metas = entries.filter(|(key, _)| key.eq_ignore_ascii_case("node_meta"));
+    metas.map(|(_, meta)| pairs(meta)).sum::<usize>() <= NODE_META_PAIRS_MAX
 }
 
 /// Whether agents accept the operator's reload requests. The operator has no token if ACLs are enabled through `spec.config`.
@@ -105,8 +150,6 @@ fn pairs(value: &Value) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     fn cluster(config: &Value) -> ConsulCluster {
@@ -177,6 +220,24 @@ mod tests {
         let ordered = hash(json!({"node_meta": {"a": "1", "b": "2"}, "log_level": "INFO"}));
         let other = hash(json!({"log_level": "INFO", "node_meta": {"b": "2", "a": "1"}}));
         assert_eq!(ordered, other);
+    }
+
+    #[test]
+    fn live_settings_of_a_role_change_the_hash_unless_a_role_has_no_room_for_it() {
+        let with = |spec: Value| ConsulCluster::new("demo", serde_json::from_value(spec).unwrap());
+        let own = json!({"config": {"log_level": "WARN", "enable_debug": true}});
+        let clients = with(json!({"clientPods": own}));
+        let servers = with(json!({"serverPods": own}));
+        let restart = Settings::of_role(&clients, Mode::Client).restart;
+        assert_eq!(json!(restart), json!({"enable_debug": true}));
+        assert_ne!(hash(&clients), "");
+        assert_ne!(hash(&clients), hash(&servers));
+
+        let meta: Map<_, _> = (0..64).map(|key| (key.to_string(), json!("v"))).collect();
+        let full = with(json!({"clientPods": own, "serverPods": {"config": {"node_meta": meta}}}));
+        let restart = Settings::of_role(&full, Mode::Client).restart;
+        assert_eq!(json!(restart), own["config"]);
+        assert_eq!(hash(&full), "");
     }
 
     #[test]

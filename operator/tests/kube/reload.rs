@@ -5,7 +5,7 @@ use operator::plan::Step;
 use serde_json::{Value, json};
 
 use crate::fake_kube::{BAD_LEVEL, FakeKube};
-use crate::image_check::settled;
+use crate::image_check::{rounds, settled};
 use crate::perturbation::{run_until, with_a_fault_in_any_request};
 use crate::rollback::is_rolled_back;
 use crate::security::{pods, unprotected};
@@ -128,6 +128,50 @@ async fn agents_reload_although_a_server_is_missing() {
 /// The DaemonSet's template stays the same, so that Kubernetes does not replace its pods.
 #[tokio::test]
 async fn agents_of_the_daemon_set_reload_too() {
+    let config = json!({"log_level": "DEBUG"});
+    let used = reload_with_a_node_agent("config", config.clone()).await;
+    assert_eq!(used, [json!("DEBUG"), json!("DEBUG")]);
+
+    let used = reload_with_a_node_agent("clientPods", json!({"config": config})).await;
+    assert_eq!(used, [json!("DEBUG"), Value::Null]);
+}
+
+#[tokio::test]
+async fn reloadable_settings_of_a_role_reach_only_that_role_and_restart_nothing() {
+    let (platform, operator) = steady(json!({})).await;
+    let before = pods(&platform);
+    for (field, level, used) in [
+        (
+            "clientPods",
+            "WARN",
+            json!(["WARN", "WARN", null, null, null]),
+        ),
+        (
+            "serverPods",
+            "INFO",
+            json!(["WARN", "WARN", "INFO", "INFO", "INFO"]),
+        ),
+    ] {
+        let own = json!({"config": {"log_level": level}});
+        platform.world().change(field, own);
+        assert!(platform.settle(&operator).await, "{}", platform.why());
+        assert_eq!(json!(platform.world().used("log_level")), used);
+    }
+    assert_eq!(pods(&platform), before);
+
+    // No server tries the clients' settings, so the check must keep a wrong value out of their files.
+    let wrong = json!({"config": {"log_level": BAD_LEVEL}});
+    platform.world().change("clientPods", wrong);
+    rounds(&platform, 20).await;
+    let world = platform.world();
+    let text = world.condition("Stalled");
+    assert!(text.contains("for clients: Invalid log level"), "{text}");
+    let client = world.get("pods", "demo-client-0").unwrap();
+    assert_eq!(world.start_refusal(client), None);
+}
+
+/// Changes a field of the spec, and returns the log levels that the node agent and the server then use.
+async fn reload_with_a_node_agent(field: &str, value: Value) -> Vec<Value> {
     let mut spec = unprotected(1);
     spec["clientDaemonSet"] = json!(true);
     let platform = FakeKube::new(spec);
@@ -144,9 +188,7 @@ async fn agents_of_the_daemon_set_reload_too() {
     pod["spec"]["nodeName"] = json!("worker");
     platform.world().store("pods", "demo-client-worker", pod);
     platform.round(&operator).await;
-    platform
-        .world()
-        .change("config", json!({"log_level": "DEBUG"}));
+    platform.world().change(field, value);
     let mut awaited = false;
     for _ in 0..40 {
         platform.round(&operator).await;
@@ -154,8 +196,8 @@ async fn agents_of_the_daemon_set_reload_too() {
         awaited |= text.contains("client agents have not loaded");
     }
     assert!(awaited, "{}", platform.why());
-    assert_eq!(platform.world().used("log_level"), vec![json!("DEBUG"); 2]);
     let text = platform.world().condition("Reconciling");
     assert!(text.ends_with("the cluster matches the spec"), "{text}");
     assert_eq!(template(&platform), before);
+    platform.world().used("log_level")
 }

@@ -75,7 +75,8 @@ pub(crate) async fn login(flags: LoginFlags, line: &Line<'_>, io: &mut Io<'_>) -
 
     if flags::on(flags.renew) {
         if is_oidc {
-            let text = "Cannot use '-renew' flag with '-type=oidc', because each login needs a browser";
+            let text =
+                "Cannot use '-renew' flag with '-type=oidc', because each login needs a browser";
             return Err(Failure::Usage(text.to_owned()));
         }
         return sidecar::run(&flags, meta, io).await;

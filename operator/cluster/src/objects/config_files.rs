@@ -119,7 +119,7 @@ pub(super) fn add_namespace(agent: &mut Container, cluster: &ConsulCluster) {
 pub(crate) fn config_files(cluster: &ConsulCluster, role: PodRole, name: &str) -> ConfigMap {
     let mut map = typed! { ConfigMap { metadata: cluster.child_metadata(name) } };
     set_label(&mut map.metadata, names::ROLE, role.role());
-    let hash = support::live_settings_text(cluster).unwrap_or_else(|| "{}".to_owned());
+    let hash = support::node_meta_text(cluster, role);
     let texts = [hash, support::role_text(cluster, role)];
     let mut copies = vec![file_names(COMMON)];
     if has_copies(cluster, role) {

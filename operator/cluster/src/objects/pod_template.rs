@@ -14,7 +14,6 @@ use operator_api::k8s::{
     annotate, config_map_volume, empty_dir, field_variable, push, read_only_mount, variable,
 };
 use operator_api::typed;
-use operator_plan::agent_config;
 use operator_plan::plan::Mode;
 use operator_plan::plan::rollout::Role;
 use operator_plan::pods::{self, Pod, PodKind, Template};
@@ -76,11 +75,13 @@ impl PodRole {
     }
 }
 
-/// The pod template without the label [`names::REVISION`], and the hashes of its revision.
+/// The pod template without the label [`names::REVISION`], and the hashes of its revision. They include `own`, the text of the
+/// role's own settings.
 pub(super) fn template(
     cluster: &ConsulCluster,
     image: &str,
     what: PodRole,
+    own: &str,
 ) -> (Template, Revision) {
     let template = unnamed(cluster, image, what);
     // Hash the first server as a regular server. The two templates differ only in `-bootstrap`.
@@ -100,7 +101,6 @@ pub(super) fn template(
     // restart.
     let mut lasting = lasting.to_json();
     lasting.sort_all_objects();
-    let own = agent_config::role_revision(&cluster.spec, what.mode());
     let hash = |template: &str, config: &str| {
         operator_plan::plan::hash(&format!("{template}\n{config}{own}"))
     };

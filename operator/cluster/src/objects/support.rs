@@ -10,7 +10,7 @@ use operator_api::k8s::types::{
     ConfigMap, IntOrString, PersistentVolumeClaim, PodDisruptionBudget, ServiceAccount,
 };
 use operator_api::typed;
-use operator_plan::live_settings::Settings;
+use operator_plan::live_settings::{self, Settings};
 
 /// The disruption budget and the network policies. `evictable` is the number of servers that a node
 /// drain may evict at a time.
@@ -71,10 +71,21 @@ pub(crate) fn set_file(map: &mut ConfigMap, name: &str, text: &str) {
     files.insert(name.to_owned(), text.to_owned());
 }
 
-/// The configuration file that puts the hash of the live settings into the node's metadata. `None` if there are no live settings.
-pub(super) fn live_settings_text(cluster: &ConsulCluster) -> Option<String> {
-    let live = Settings::of(cluster).live_hash();
-    (!live.is_empty()).then(|| json!({"node_meta": {names::LIVE_SETTINGS: live}}).to_string())
+/// The configuration file with the operator's node metadata: the hash of the live settings, and the mark of a node agent.
+pub(super) fn node_meta_text(cluster: &ConsulCluster, role: PodRole) -> String {
+    let mut meta = Map::new();
+    let hash = live_settings::hash(cluster);
+    if !hash.is_empty() {
+        meta.insert(names::LIVE_SETTINGS.to_owned(), json!(hash));
+    }
+    if role == PodRole::ClientAgents && live_settings::has_room_in_node_meta(cluster, role.mode()) {
+        meta.insert(names::NODE_AGENT.to_owned(), json!("true"));
+    }
+
+    if meta.is_empty() {
+        return "{}".to_owned();
+    }
+    json!({"node_meta": meta}).to_string()
 }
 
 /// ConfigMap key of a configuration file that is being checked. It contains a hash of the content, so a check never reads an

@@ -1,7 +1,7 @@
 //! StatefulSets and the DaemonSet.
 
-use super::pod_template::{PodRole, template};
-use super::{config_files, names, own_name};
+use super::pod_template::PodRole;
+use super::{config_files, names, own_name, role_settings};
 use crate::{pod_status, trial};
 use operator_api::crd::{ConsulCluster, Retention, Storage};
 use operator_api::k8s::types::{
@@ -14,7 +14,7 @@ use operator_plan::common_metadata;
 use operator_plan::pods::{self, Manifest, Template};
 
 /// Metadata and pod template of a workload that exists.
-type Live<'a> = (&'a ObjectMeta, &'a PodTemplateSpec);
+pub(super) type Live<'a> = (&'a ObjectMeta, &'a PodTemplateSpec);
 
 /// A StatefulSet or a DaemonSet.
 pub(crate) trait Workload: super::Object {
@@ -254,10 +254,7 @@ fn labelled_template(
     workload: &mut ObjectMeta,
     live: Option<Live<'_>>,
 ) -> Template {
-    let (mut template, mut revision) = template(cluster, image, role);
-    if role.is_server() {
-        revision = config_files::server_revision(cluster, revision);
-    }
+    let (mut template, revision) = role_settings::template(cluster, image, role, workload, live);
 
     if role == PodRole::Servers && cluster.spec.resources.is_some() {
         revision.note_resizable(workload, live.map(|(metadata, _)| metadata));

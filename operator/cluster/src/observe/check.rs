@@ -13,7 +13,7 @@ use crate::objects::{self, Object as _, PodRole, Workload as _};
 use crate::snapshot::Snapshot;
 use crate::trial::good_template;
 use crate::{names, pod_status};
-use operator_plan::live_settings::Settings;
+use operator_plan::live_settings;
 use operator_plan::observe::{BootstrapState, CheckSubject, ImageCheck, ImageCheckState};
 use operator_plan::plan::Mode;
 use operator_plan::plan::rollout::Role;
@@ -343,7 +343,7 @@ fn needs_check(snapshot: &Snapshot, wanted: &Wanted, good: &PodTemplateSpec) -> 
         pod_status::is_ready(pod) && pod_status::revision(&pod.metadata) == wanted.revision
     };
     let is_template_in_use = is_good || objects.pods.iter().any(runs);
-    let settings = Settings::of(&snapshot.cluster).live_hash();
+    let settings = live_settings::hash(&snapshot.cluster);
     let mut answers = snapshot.answers.values();
     let are_settings_in_use = answers.any(|answers| answers.live_settings == settings);
     !(is_template_in_use && are_settings_in_use)

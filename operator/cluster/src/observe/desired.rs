@@ -8,7 +8,7 @@ use crate::snapshot::{KubeObjects, Snapshot};
 use crate::trial::Fallback;
 use crate::{Error, names, pod_status};
 use operator_api::crd::{ConsulCluster, Stage};
-use operator_plan::live_settings::Settings;
+use operator_plan::live_settings;
 use operator_plan::plan::{Desired, Mode};
 use operator_plan::security::{self, AgentAcl};
 
@@ -124,7 +124,7 @@ pub(super) fn desired_state(snapshot: &Snapshot, wanted: &[Wanted], is_held: boo
     Desired {
         revision: revision(Mode::Server, PodRole::Servers),
         client_revision: revision(Mode::Client, PodRole::Clients),
-        live_settings: Settings::of(cluster).live_hash(),
+        live_settings: live_settings::hash(cluster),
         is_federated: snapshot.is_federated(),
         lacks_token: !has_token && AgentAcl::of(&cluster.spec).denies(),
         ..Desired::new(cluster, |mode, number| address(snapshot, mode, number))

@@ -59,7 +59,7 @@ pub(super) fn node_agents(context: &Context<'_>) -> Option<(Option<Write>, Strin
         count => format!(" and {count} more"),
     };
     let awaited = format!(
-        "client agents have not loaded the changed spec.config yet (the kubelet updates the mounted files within a minute or two): {}{others}",
+        "client agents have not loaded the changed configuration yet (the kubelet updates the mounted files within a minute or two): {}{others}",
         first.pod
     );
     Some((

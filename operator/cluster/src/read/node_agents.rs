@@ -18,7 +18,6 @@ use crate::rollout::{changed_containers, stored_record};
 use crate::snapshot::{KubeObjects, Snapshot};
 use crate::{Error, names, pod_status, targets};
 use operator_kube::credentials_by_pod;
-use operator_plan::live_settings::Settings;
 use operator_plan::observe::live_settings;
 
 /// Number of pods in one page of the listing. Only a summary of each is kept.
@@ -144,7 +143,7 @@ impl Reader<'_> {
         snapshot: &Snapshot,
         leader: &Target,
     ) -> Result<Result<Vec<Target>, String>, Error> {
-        let wanted = Settings::of(&snapshot.cluster).live_hash();
+        let wanted = operator_plan::live_settings::hash(&snapshot.cluster);
         let request = nodes_with_other_settings(&wanted);
         let nodes = match self
             .agents

@@ -99,7 +99,9 @@ impl Logins for Sidecar<'_, '_> {
         }
 
         let accessor = text(&token, "AccessorID");
-        self.log(&format!("Wrote the token with accessor ID {accessor} to {sink}"));
+        self.log(&format!(
+            "Wrote the token with accessor ID {accessor} to {sink}"
+        ));
         let lifetime = lifetime(&token);
         Ok(Token { secret, lifetime })
     }
