@@ -741,7 +741,10 @@ impl World {
                 own["Stats"]["formats"] = json!({"raft_log": log_format});
                 return ok(&own);
             }
-            "/v1/agent/members" => return ok(&controllers::members(&answers, &self.advertised)),
+            "/v1/agent/members" => {
+                let members = controllers::members(&answers, &self.advertised);
+                return ok(&self.with_failed_members(&members));
+            }
             "/v1/agent/ready" => return (StatusCode::OK, "ready".to_owned()),
             "/v1/operator/autopilot/state" => return ok(&json!({"Servers": {}})),
             "/v1/catalog/services" => return ok(&json!({"db": []})),
@@ -778,7 +781,11 @@ impl World {
                     };
                     self.agents.tell_join(&pod, &to);
                 }
-                (None, Some(name)) => self.agents.tell_forget(name, &pod),
+                (None, Some(name)) => {
+                    if self.daemon_set.failed_members.remove(name).is_none() {
+                        self.agents.tell_forget(name, &pod);
+                    }
+                }
                 (None, None) => panic!("the fake agent has no handler for {path}"),
             },
         }

@@ -144,7 +144,9 @@ impl World {
         let names = self.list("pods").map(|pod| &pod["metadata"]["name"]);
         let node =
             |name: &Value| json!({"Node": name, "Meta": self.node_meta(name.as_str().unwrap())});
-        names.map(node).collect()
+        let failed = self.daemon_set.failed_members.iter();
+        let failed = failed.map(|(name, meta)| json!({"Node": name, "Meta": meta}));
+        names.map(node).chain(failed).collect()
     }
 
     /// The files that the agent of this pod has read.

@@ -39,6 +39,8 @@ pub(crate) struct Controller {
     pub(crate) nodes: BTreeMap<String, Node>,
     /// Number of ready pods that rolling updates have deleted.
     pub(crate) restarts: usize,
+    /// The node metadata of the clients that the servers list as failed, by name.
+    pub(crate) failed_members: BTreeMap<String, Value>,
     /// Every template that the DaemonSet has had. The index serves as its hash.
     templates: Vec<Value>,
     hash: usize,
@@ -107,6 +109,29 @@ impl World {
     /// Adds a node for the DaemonSet, or changes its state.
     pub(crate) fn set_node(&mut self, name: &str, node: Node) {
         self.daemon_set.nodes.insert(name.to_owned(), node);
+    }
+
+    /// Makes the servers list the agent of this node as failed.
+    pub(crate) fn fail_node_agent(&mut self, node: &str) {
+        let files = self.files_of(self.daemon_pods()[node], true);
+        let file: Value = serde_json::from_str(files["live.json"].as_str().unwrap()).unwrap();
+        let members = &mut self.daemon_set.failed_members;
+        members.insert(format!("demo-client-{node}"), file["node_meta"].clone());
+    }
+
+    /// Deletes a Node. The garbage collector then removes its pod.
+    pub(crate) fn delete_daemon_node(&mut self, node: &str) {
+        let pod = name(self.daemon_pods()[node]);
+        self.remove("pods", &pod);
+        self.daemon_set.nodes.remove(node);
+    }
+
+    /// Adds the failed members to a response of `/v1/agent/members`.
+    pub(super) fn with_failed_members(&self, members: &Value) -> Value {
+        let failed = self.daemon_set.failed_members.keys().map(
+            |name| json!({"Name": name, "Addr": "10.0.0.1", "Port": 8301, "Status": 4, "Tags": {"role": "node"}}),
+        );
+        items(members).cloned().chain(failed).collect()
     }
 
     /// The pods of the DaemonSet, by their node.

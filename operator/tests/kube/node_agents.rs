@@ -114,6 +114,27 @@ fn assert_cpu(platform: &FakeKube, nodes: &[&str], cpu: Option<&str>) {
 }
 
 #[tokio::test]
+async fn failed_agent_is_removed_only_once_its_node_is_deleted() {
+    let platform = with_nodes(1).await;
+    add_node(&platform, "dead", Node::Dead);
+    platform.world().fail_node_agent("dead");
+    // An agent outside Kubernetes, whose name only looks like that of a node agent.
+    let outsider = "demo-client-vm".to_owned();
+    let failed = || Vec::from_iter(platform.world().daemon_set.failed_members.keys().cloned());
+    platform
+        .world()
+        .daemon_set
+        .failed_members
+        .insert(outsider.clone(), json!({}));
+    rounds(&platform, 3).await;
+    assert_eq!(failed(), ["demo-client-dead", &outsider]);
+
+    platform.world().delete_daemon_node("dead");
+    rounds(&platform, 3).await;
+    assert_eq!(failed(), [outsider]);
+}
+
+#[tokio::test]
 async fn good_change_completes_despite_dead_and_full_nodes() {
     for tolerations in [json!([]), json!([{"operator": "Exists"}])] {
         let platform = with_nodes(3).await;

@@ -23,6 +23,8 @@ pub(crate) struct Needs {
     pub security: bool,
     pub management_tokens: bool,
     pub node_agent_settings: bool,
+    /// Names of the failed members that may be node agents without a pod.
+    pub failed_node_agents: Option<Vec<String>>,
     /// The agent that answers the questions on security.
     pub leader: Option<Target>,
 }
@@ -64,6 +66,10 @@ impl Needs {
             management_tokens: has_task(Task::RevokeFormerTokens)
                 || (enforces_acls && has_task(Task::Secure(Scope::All))),
             node_agent_settings: has_task(Task::ReloadNodeAgents),
+            failed_node_agents: decision.upkeep.iter().find_map(|task| match task {
+                Task::ForgetNodeAgents(failed) => Some(failed.clone()),
+                _ => None,
+            }),
             leader: context.leader().ok(),
         })
     }

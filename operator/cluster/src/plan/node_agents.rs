@@ -1,5 +1,6 @@
-//! Gives the DaemonSet the template that its rollout asks for.
+//! Gives the DaemonSet the template that its rollout asks for, and removes agents whose pod is gone.
 
+use agent_client::api::agent;
 use k8s_openapi::api::apps::v1::DaemonSet;
 use kube::ResourceExt as _;
 use serde_json::json;
@@ -17,6 +18,9 @@ use operator_apply::Write;
 use operator_plan::plan::rollout::{Role, Target};
 use operator_plan::pods::Manifest;
 use operator_plan::problem::{Blocks, Problem};
+
+/// Maximum number of agents that are removed in one reconcile.
+const FORGOTTEN_MAX: usize = 50;
 
 /// Whether pods of the DaemonSet may have an earlier template.
 pub(super) fn is_rolling(objects: &KubeObjects) -> bool {
@@ -112,4 +116,13 @@ pub(super) fn refused_pods(context: &Context<'_>) -> Vec<Task> {
     let object = format!("Pod of DaemonSet {}", names::client_agent(context.name));
     let problem = Problem::refused(object, refusal, Blocks::Nothing);
     vec![Task::attempt(Purpose::Object, Err(problem.into()))]
+}
+
+/// Makes these failed agents leave, which removes their nodes and services from the catalog.
+pub(super) fn forget(context: &Context<'_>, agents: &[String]) -> Vec<Task> {
+    let force_leave = |name: &String| {
+        let write = context.call_leader(agent::force_leave(name));
+        Task::attempt(Purpose::BestEffort, write.map(|write| vec![write]))
+    };
+    agents.iter().take(FORGOTTEN_MAX).map(force_leave).collect()
 }

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use super::{
-    Context, Keys, Purpose, Task, UpkeepNotes, federation, reload, secrets, security, upkeep_input,
+    Context, Keys, Purpose, Task, UpkeepNotes, federation, node_agents, reload, secrets, security,
+    upkeep_input,
 };
 use crate::read::secrets::security_status;
 use operator_plan::plan::{Scope, Step, Task as Upkeep};
@@ -93,6 +94,14 @@ fn tasks_of(
             notes.awaited = Some(awaited);
             notes.requeue_within(LATER);
             vec![Task::new(Purpose::NodeAgents, write)]
+        }
+        Upkeep::ForgetNodeAgents(_) => {
+            // Look again soon, because no watch reports a failed request.
+            let gone = &context.snapshot.details.node_agents_without_pods;
+            if gone.as_ref().is_none_or(|gone| !gone.is_empty()) {
+                notes.requeue_within(LATER);
+            }
+            node_agents::forget(context, gone.as_deref().unwrap_or_default())
         }
         Upkeep::PollDatacenters => {
             notes.requeue_within(FEDERATION_INTERVAL);

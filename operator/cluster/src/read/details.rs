@@ -64,6 +64,10 @@ impl Reader<'_> {
             let outdated = self.outdated_node_agents(snapshot, leader).boxed().await?;
             details.outdated_node_agents = Some(outdated);
         }
+        if let Some((leader, failed)) = leader.zip(needs.failed_node_agents) {
+            let gone = self.node_agents_without_pods(snapshot, leader, failed);
+            details.node_agents_without_pods = gone.boxed().await?;
+        }
         Ok(details)
     }
 

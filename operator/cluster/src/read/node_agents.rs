@@ -164,6 +164,38 @@ impl Reader<'_> {
         agents.retain(|agent| nodes.contains(&agent.node));
         Ok(Ok(agents))
     }
+
+    /// Those of the `failed` members that are agents of the DaemonSet and have no pod. `None` if the catalog cannot be read.
+    ///
+    /// The pod of a dead node stays until the Node is deleted, so this needs no permission to read Nodes.
+    pub(super) async fn node_agents_without_pods(
+        &self,
+        snapshot: &Snapshot,
+        leader: &Target,
+        failed: Vec<String>,
+    ) -> Result<Option<Vec<String>>, Error> {
+        let mut without_pods = BTreeSet::from_iter(failed);
+        for pod in self.daemon_pods().await? {
+            if let Some(name) = node_agent_name(snapshot, &pod) {
+                without_pods.remove(&name);
+            }
+        }
+        if without_pods.is_empty() {
+            return Ok(Some(Vec::new()));
+        }
+
+        let request = catalog::nodes().filter(&format!("{:?} in Meta", names::NODE_AGENT));
+        let token = snapshot.management_token();
+        let nodes = self.agents.call(leader, request, token).await.ok();
+        let nodes = nodes.and_then(|nodes| serde_json::from_str::<Vec<Value>>(&nodes).ok());
+        Ok(nodes.map(|nodes| {
+            nodes
+                .iter()
+                .filter(|node| node["Meta"][names::NODE_AGENT].is_string())
+                .filter_map(|node| without_pods.take(node["Node"].as_str()?))
+                .collect()
+        }))
+    }
 }
 
 /// Node name of an agent of the DaemonSet. None before its pod is scheduled.

@@ -34,6 +34,8 @@ pub(crate) struct Details {
     pub management_tokens: Option<Vec<KnownToken>>,
     /// The node agents that run with outdated reloadable settings, or why that is unknown.
     pub outdated_node_agents: Option<Result<Vec<Target>, String>>,
+    /// The names of the failed node agents that no longer have a pod. `None` if that is unknown.
+    pub node_agents_without_pods: Option<Vec<String>>,
 }
 
 /// The existing supporting objects by kind and name. If the operator may not read a kind, the entry holds the API server's error.

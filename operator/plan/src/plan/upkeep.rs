@@ -4,7 +4,7 @@
 //! [`security::decide`] chooses the action. The driver only collects the evidence for that decision when it is needed.
 
 use super::{ClusterState, FederationCheck, Stall, Step, Waiting};
-use crate::observe::Replication;
+use crate::observe::{GossipStatus, Replication};
 use crate::security::{self, ClusterSecrets, Stages, UserSecrets, token_rotation};
 use operator_api::crd::ConsulCluster;
 
@@ -43,6 +43,9 @@ pub enum Task {
     ReloadLeader(String),
     /// Tell the agents of the DaemonSet to load changed settings.
     ReloadNodeAgents,
+    /// Remove those of these failed members that are agents of the DaemonSet and no longer have a pod. The agent of a deleted
+    /// Node cannot leave by itself, so its services would stay critical for 72 hours.
+    ForgetNodeAgents(Vec<String>),
     /// Reconcile again soon, because no watch reports a change in another datacenter.
     PollDatacenters,
 }
@@ -168,7 +171,26 @@ impl Upkeep<'_> {
             .is_federated
             .then_some(Task::PollDatacenters);
         // Revocation comes first, because a rotation may wait for an agent or a datacenter.
-        vec![self.revoke(), secure, reload, self.reconnect(), poll]
+        vec![
+            self.revoke(),
+            secure,
+            reload,
+            self.forget_node_agents(),
+            self.reconnect(),
+            poll,
+        ]
+    }
+
+    fn forget_node_agents(&self) -> Option<Task> {
+        let prefix = self.cluster.spec.prefix(&self.state.desired.name);
+        let prefix = format!("{prefix}-client-");
+        let members = self.state.leader?.answers.members.iter();
+        let failed: Vec<_> = members
+            .filter(|member| member.status == GossipStatus::Failed)
+            .filter(|member| member.name.starts_with(&prefix))
+            .map(|member| member.name.clone())
+            .collect();
+        (!failed.is_empty()).then_some(Task::ForgetNodeAgents(failed))
     }
 
     /// The security task with this scope. It is reduced to certificate renewal if there is no leader or a change of a security
