@@ -7,6 +7,7 @@ use futures::FutureExt as _;
 use kube::Client;
 
 use operator_backup_controller as backup;
+use operator_catalog_sync::access::Policy;
 use operator_catalog_sync_controller as catalog_sync;
 use operator_cluster as cluster;
 use operator_consul_objects_controller as consul_objects;
@@ -20,18 +21,18 @@ pub const SHUTDOWN_TIME_MAX: Duration = Duration::from_secs(20);
 pub async fn run(
     client: Client,
     options: Options,
+    sync_policy: Policy,
     metrics: Arc<Metrics>,
     shutdown: impl Future<Output = ()> + Send + Sync + 'static,
 ) {
     let namespace = options.namespace.clone();
     let reach = options.reach;
-    let policy = options.catalog_sync.clone();
     let shutdown = shutdown.shared();
 
     let clusters = Arc::new(cluster::Worker::new(client, options, metrics));
     let backups = Arc::new(backup::Worker::new(clusters.context()));
     let objects = Arc::new(consul_objects::Worker::new(clusters.context()));
-    let syncs = catalog_sync::Worker::new(clusters.context(), reach, policy);
+    let syncs = catalog_sync::Worker::new(clusters.context(), reach, sync_policy);
 
     tokio::join!(
         cluster::run(&clusters, namespace.as_deref(), shutdown.clone()),

@@ -4,6 +4,7 @@ pub mod crd;
 pub mod k8s;
 pub mod names;
 pub mod readiness;
+pub mod watch;
 
 /// The parts of the agent's crates that need no network, clock or random source. Pure planning crates import them from here, so
 /// that they cannot depend on the agent's client or runtime.

@@ -11,7 +11,6 @@ use std::sync::Arc;
 
 use kube::runtime::events::Recorder;
 
-use operator_catalog_sync::access::Policy;
 use operator_kube::Shared;
 use operator_kube::agents::Reach;
 
@@ -33,8 +32,6 @@ pub struct Options {
     pub identity: String,
     /// Whether this operator is still the leader.
     pub leads: Arc<dyn Fn() -> bool + Send + Sync>,
-    /// Permissions of catalog syncs.
-    pub catalog_sync: Policy,
 }
 
 /// The clients and metrics of one operator.

@@ -21,7 +21,7 @@ use tokio::runtime::Handle;
 use tracing::Instrument as _;
 
 use super::{Key, Metrics, watch};
-use operator_catalog_sync::Change;
+use operator_api::watch::Change;
 use operator_kube::Shared;
 
 /// Watches only fetch and store metadata; the rest is read when needed. Not typed, so that one

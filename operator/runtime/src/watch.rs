@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep};
 
 use super::{Metrics, requeue};
-use operator_catalog_sync::{Change, Key};
+use operator_api::watch::{Change, Key};
 use operator_kube::client::watch_settings;
 
 /// Maximum number of objects in one page of a list. A whole page is held in memory.

@@ -98,12 +98,12 @@ pub(super) async fn run(args: Args) -> anyhow::Result<()> {
         Elector::new(client.clone(), namespace, name, &identity).watching(args.namespace.as_deref())
     });
     let held = elector.as_ref().map(Elector::held);
+    let sync_policy = Policy {
+        is_enabled: args.catalog_sync,
+        trusted_namespaces: args.catalog_sync_trusted_namespaces,
+        watched_namespace: args.namespace.clone(),
+    };
     let options = Options {
-        catalog_sync: Policy {
-            is_enabled: args.catalog_sync,
-            trusted_namespaces: args.catalog_sync_trusted_namespaces,
-            watched_namespace: args.namespace.clone(),
-        },
         namespace: args.namespace,
         image: args.agent_image,
         reach: reach(args.agents),
@@ -114,7 +114,7 @@ pub(super) async fn run(args: Args) -> anyhow::Result<()> {
     let shutdown = stopped(stop.clone());
     let work = async {
         health.leads.store(true, Ordering::Relaxed);
-        controller::run(client, options, metrics, shutdown).await;
+        controller::run(client, options, sync_policy, metrics, shutdown).await;
     };
     lead(work, elector, stop).await
 }

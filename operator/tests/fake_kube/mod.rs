@@ -320,7 +320,6 @@ impl FakeKube {
             reach: Reach::Proxy,
             identity: "test".into(),
             leads: Arc::new(|| true),
-            catalog_sync: Default::default(),
         };
         let platform = self.clone();
         let has_expired = move |target: &Target| {

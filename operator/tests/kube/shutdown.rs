@@ -30,11 +30,16 @@ async fn shutdown_time(answer: fn(&http::Uri) -> Option<serde_json::Value>) -> D
         reach: Reach::Direct,
         identity: "a".to_owned(),
         leads: Arc::new(|| true),
-        catalog_sync: Default::default(),
     };
     let client = Client::new(service, "default");
     let began = Instant::now();
-    let all = run(client, options, Arc::default(), sleep(SIGNAL));
+    let all = run(
+        client,
+        options,
+        Default::default(),
+        Arc::default(),
+        sleep(SIGNAL),
+    );
     let _ = timeout(SIGNAL + SHUTDOWN_TIME_MAX, all).await;
     began.elapsed() - SIGNAL
 }

@@ -75,7 +75,6 @@ impl Scene {
             reach: Reach::Proxy,
             identity: "test".into(),
             leads: Arc::new(|| true),
-            catalog_sync,
         };
         let api = Watched::new(&platform);
         let metrics = Arc::<Metrics>::default();
@@ -83,6 +82,7 @@ impl Scene {
         operator.spawn(controller::run(
             api.client(),
             options,
+            catalog_sync,
             Arc::clone(&metrics),
             pending(),
         ));

@@ -3,7 +3,7 @@
 use prometheus::{GaugeVec, IntCounterVec, Opts, Registry};
 
 use super::register;
-use operator_catalog_sync::Key;
+use operator_api::watch::Key;
 
 /// Values of the label `direction`.
 pub const DIRECTIONS: [&str; 2] = ["toConsul", "toKubernetes"];
