@@ -91,11 +91,9 @@ impl Local {
 
         // An agent that ran an intermediate edit of the spec returns to the last good spec, because intermediate edits are not
         // stored.
-        let has_change = self.rollouts.target_at_start(role, agent) == Target::Change;
-        if has_change && !self.rollouts.holds_spec() {
-            &self.cluster
-        } else {
-            &stored.good
+        match self.rollouts.target_at_start(role, agent) {
+            Target::Change => &self.cluster,
+            Target::Good | Target::Current => &stored.good,
         }
     }
 }

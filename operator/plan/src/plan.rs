@@ -83,7 +83,7 @@ impl Plan {
         observed: &Observed,
         on_skip: &mut dyn FnMut(Skipped),
     ) -> Plan {
-        let rollouts = Rollouts::advance(&ClusterState::new(desired, observed));
+        let rollouts = rollout::advance(&ClusterState::new(desired, observed));
 
         let cannot_start_clients = observed.clients_refused
             || (observed.rollout.lacks_client_template && rollouts.holds_spec());

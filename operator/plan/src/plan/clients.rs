@@ -4,12 +4,11 @@ use uuid::Uuid;
 
 use super::cluster_state::{ClusterState, startable};
 use super::healthy::Healthy;
-use super::reconfigure::paused;
-use super::rollout::{self, Role, State, Target, check};
+use super::reconfigure::PAUSED_UPDATE;
+use super::rollout::{self, Role, State, check};
 use super::stage::{Decision, NO_LEADER, Skip};
 use super::{Slot, Stall, Step, Waiting, reload};
 use crate::observe::Answers;
-use operator_api::crd::PauseBefore;
 
 /// Starts missing clients, joins them, and stops those that are no longer in the spec. Does nothing from the request to hibernate
 /// until the servers have resumed.
@@ -143,12 +142,11 @@ pub(super) fn roll(state: &Healthy<'_>) -> Decision {
     let slot = outdated
         .first()
         .ok_or(Skip("no client differs from its target"))?;
-    let next = Step::stop_client(slot);
-    if state.rollouts.target(Role::Clients, &slot.name) == Target::Good {
-        return Ok(next);
-    }
-    if !state.rollouts.are_servers_updated() {
+    if state.rollouts.withholds_restart(Role::Clients, &slot.name) {
         return Err(Skip("the clients wait until the servers are updated"));
     }
-    Ok(paused(state, PauseBefore::Updating).unwrap_or(next))
+    if state.rollouts.pauses(Role::Clients, &slot.name) {
+        return Ok(PAUSED_UPDATE);
+    }
+    Ok(Step::stop_client(slot))
 }

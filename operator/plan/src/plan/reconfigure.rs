@@ -11,6 +11,9 @@ use super::{Slot, Stall, Step, Waiting};
 use crate::observe::{Agent, Peer, RaftData, Resize, Running, SILENCE_MAX};
 use operator_api::crd::PauseBefore;
 
+/// The wait for an update that the rollout has paused.
+pub(super) const PAUSED_UPDATE: Step = Step::Wait(Waiting::PausedBefore(PauseBefore::Updating));
+
 pub(super) fn paused(state: &ClusterState<'_>, kind: PauseBefore) -> Option<Step> {
     (state.desired.update_policy.pause_before == Some(kind))
         .then_some(Step::Wait(Waiting::PausedBefore(kind)))
@@ -186,8 +189,8 @@ pub(super) fn resize(state: &Healthy<'_>) -> Decision {
     let (slot, resize) = resizes
         .min_by_key(|(slot, resize)| (**resize == Resize::Due, *slot == leader.slot))
         .ok_or(Skip("no server is due for a resize in place"))?;
-    if let Some(wait) = paused(state, PauseBefore::Updating) {
-        return Ok(wait);
+    if state.rollouts.pauses(Role::Servers, &slot.name) {
+        return Ok(PAUSED_UPDATE);
     }
     let server = slot.name.clone();
     Ok(match resize {
@@ -215,15 +218,11 @@ pub(super) fn roll(state: &Healthy<'_>) -> Decision {
     let slot = all.filter(|slot| outdated(state, slot)).min_by_key(order);
     let slot = slot.ok_or(Skip("no server is due for a restart"))?;
 
-    if state.rollouts.target(Role::Servers, &slot.name) == Target::Change {
-        // Wait for the pending check. Otherwise every server would restart twice: now, and after the check. The exception is a
-        // pending hibernation, so that the servers do not all resume with an untested configuration.
-        if state.observed.image_check.is_some() && !state.desired.hibernate {
-            return Err(Skip("the spec has not passed its check"));
-        }
-        if let Some(wait) = paused(state, PauseBefore::Updating) {
-            return Ok(wait);
-        }
+    if state.rollouts.withholds_restart(Role::Servers, &slot.name) {
+        return Err(Skip("the spec has not passed its check"));
+    }
+    if state.rollouts.pauses(Role::Servers, &slot.name) {
+        return Ok(PAUSED_UPDATE);
     }
 
     let step = match state.replace(slot) {

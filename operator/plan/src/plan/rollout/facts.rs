@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use k8s_openapi::jiff::Timestamp;
+use operator_api::crd::PauseBefore;
 use operator_api::names;
 
 use super::health::{Context, Health, Member, Presence};
-use super::machine::{Change, Check, Facts, Quorum};
+use super::machine::{Change, Check, Facts, Quorum, SpecFacts};
 use super::record::Baseline;
 use super::{Role, Workload};
 use crate::observe::{Agent, Crash, ImageCheckState, Process, Resize, SILENCE_MAX, Start};
@@ -14,6 +15,19 @@ use crate::plan::{ClusterState, Slot};
 
 /// Minimum time for which the first agent must work with a change. Most bad changes crash within seconds.
 const TRIAL_TIME_MIN: Duration = Duration::from_secs(15);
+
+/// Collects the facts that all roles share.
+pub(super) fn of_spec(state: &ClusterState<'_>) -> SpecFacts {
+    let desired = state.desired;
+    let check = state.observed.image_check.as_ref();
+    let mut servers = state.observed.servers.values();
+    SpecFacts {
+        check: check_result(check.map(|check| &check.state)),
+        have_servers_template: !servers.any(|server| server.is_outdated(&desired.revision)),
+        is_paused: desired.update_policy.pause_before == Some(PauseBefore::Updating),
+        hibernates: desired.hibernate,
+    }
+}
 
 /// Collects the [`Facts`] of one role.
 pub(super) fn collect(
@@ -71,7 +85,7 @@ pub(super) fn collect(
 }
 
 /// Converts the observed state of a check. A check that has passed is no longer observed, so None means passed.
-pub(super) fn check_result(state: Option<&ImageCheckState>) -> Check {
+fn check_result(state: Option<&ImageCheckState>) -> Check {
     match state {
         None => Check::Passed,
         Some(ImageCheckState::Due | ImageCheckState::Running) => Check::Pending,

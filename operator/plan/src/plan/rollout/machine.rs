@@ -1,7 +1,8 @@
 //! The state machine of a rollout. Each role has one: the servers, the clients and the node agents.
 //!
-//! [`Rollout::advance`] computes the next state from [`Facts`]. The only output is the [`Target`] of each agent. The
-//! planner restarts, resizes or reloads an agent that differs from its target, as soon as that is safe.
+//! [`Rollout::advance`] computes the next state from [`Facts`]. [`Rollouts`] advances the roles in order, and derives
+//! every [`Target`] from their states (`targets.rs`). The planner restarts, resizes or reloads an agent that differs from its
+//! target, as soon as that is safe.
 //!
 //! One call may take several transitions. In each state, the first row that applies decides.
 //!
@@ -34,6 +35,8 @@
 #[cfg(test)]
 mod exploration;
 mod progress;
+mod roles;
+mod targets;
 mod turn;
 
 use std::time::Duration;
@@ -46,6 +49,9 @@ use super::health::{Health, Member, Presence};
 use crate::observe::Crash;
 use progress::Outcome;
 pub use progress::Progress;
+pub use roles::Rollouts;
+pub(super) use roles::SpecFacts;
+pub use targets::Target;
 
 /// Pause before the first automatic retry.
 const RETRY_PAUSE_MIN: SignedDuration = SignedDuration::from_mins(2);
@@ -172,17 +178,6 @@ pub enum Obstacle {
     Irreversible,
     /// The last good revision has failed its check, for this reason.
     CannotStart(String),
-}
-
-/// The revision that an agent should have.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Target {
-    /// The last good revision.
-    Good,
-    /// The revision of the spec. Without a change, that is also the last good one.
-    Change,
-    /// The revision that the agent has now.
-    Current,
 }
 
 /// Result of the check of a revision.
@@ -395,31 +390,6 @@ impl Rollout {
                 failure,
                 obstacle: Obstacle::CannotStart(cause.clone()),
             },
-        }
-    }
-
-    /// The revision that this agent should have. The first arm that applies decides.
-    pub fn target(&self, member: &Member, facts: &Facts) -> Target {
-        match &self.state {
-            State::Idle => Target::Change,
-            State::RollingBack { .. } | State::Failed { .. } => Target::Good,
-            State::Updating(progress) if progress.has_reached(&member.name) => Target::Change,
-
-            // In all remaining cases, an agent with the last good template keeps it, with the last good settings.
-            _ if facts.has_good_template(member) => Target::Good,
-            _ if !facts.can_restore_template => Target::Current,
-            // This agent cannot start because of an earlier edit, so roll it back without waiting for the check, which may be
-            // slow.
-            State::Checking { .. } | State::Refused { .. }
-                if member.health.cannot_start() && !member.responds() =>
-            {
-                Target::Good
-            }
-            State::Refused {
-                interrupted: Some(agent),
-            } if *agent == member.name && facts.rollback_check == Check::Passed => Target::Good,
-            // An agent with any other template keeps it until its turn or a rollback.
-            _ => Target::Current,
         }
     }
 }

@@ -3,7 +3,7 @@
 use operator_api::crd::PauseBefore;
 
 use super::health::{Health, Member};
-use super::{Role, RoleRollout, State, Verdict};
+use super::{Role, State, Verdict};
 use crate::observe::{Agent, ImageCheckState};
 use crate::plan::stage::{Decision, Skip};
 use crate::plan::{ClusterState, Stall, Step, Waiting};
@@ -34,11 +34,9 @@ pub(crate) fn start_rollback_check(state: &ClusterState<'_>) -> Decision {
 
 /// Waits while an agent of this role is running the change on trial, until it has passed or has been rolled back.
 pub(crate) fn await_verdict(state: &ClusterState<'_>, role: Role) -> Decision {
-    let RoleRollout { record, facts } = state.rollouts.roles.get(&role).ok_or(NO_TRIAL)?;
-    match &record.rollout.state {
-        State::Updating(_)
-            if role == Role::NodeAgents && state.rollouts.pauses_daemon_set(facts) =>
-        {
+    let (rollout, facts) = state.rollouts.get(role).ok_or(NO_TRIAL)?;
+    match &rollout.state {
+        State::Updating(_) if role == Role::NodeAgents && state.rollouts.pauses_daemon_set() => {
             Ok(Step::Wait(Waiting::PausedBefore(PauseBefore::Updating)))
         }
         State::Updating(progress) => {
@@ -116,10 +114,10 @@ pub(crate) fn explain_stuck_server(state: &ClusterState<'_>, server: &str) -> Op
 
 /// Reports an unfinished change: one that was rolled back, cannot be rolled back, or is waiting for the check before a retry.
 pub(crate) fn unfinished(state: &ClusterState<'_>) -> Decision {
-    let mut roles = state.rollouts.roles.keys();
-    let step = roles.find_map(|role| match state.rollouts.state(*role) {
+    let mut roles = state.rollouts.states();
+    let step = roles.find_map(|(role, rollout)| match rollout {
         State::Checking { .. } => Some(Step::Wait(Waiting::ConfigCheck)),
-        _ => failure_of(state, *role),
+        _ => failure_of(state, role),
     });
     step.ok_or(Skip("no change has failed or waits for a check"))
 }

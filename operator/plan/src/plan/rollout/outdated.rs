@@ -27,15 +27,14 @@ impl<'a> ClusterState<'a> {
             return true;
         }
 
-        let (Some(agent), Some((good, change))) =
-            (self.agent_of(role, name), self.rollouts.revisions(role))
+        let (Some(agent), Some((_, facts))) = (self.agent_of(role, name), self.rollouts.get(role))
         else {
             return false;
         };
         let is_rolled_back = self.rollouts.target(role, name) == Target::Good;
         self.is_outdated(role, name)
-            && !agent.has_template(&good.template)
-            && (is_rolled_back || !agent.has_template(&change.template))
+            && !agent.has_template(&facts.good.template)
+            && (is_rolled_back || !agent.has_template(&facts.change.template))
     }
 
     /// Hash of the reloadable settings in this agent's configuration files. None if a reload would not bring the agent to its
@@ -45,23 +44,15 @@ impl<'a> ClusterState<'a> {
             return None;
         }
 
-        let revisions = self.rollouts.revisions(role);
-        if let Some(good) = revisions.and_then(|(good, _)| good.settings.as_deref()) {
-            return match self.rollouts.target(role, name) {
-                Target::Good => Some(good),
-                Target::Change if !self.rollouts.holds_spec() => Some(&self.desired.live_settings),
-                Target::Change | Target::Current => None,
-            };
+        match self.rollouts.settings_target(role, name) {
+            Target::Good => self.rollouts.get(role)?.1.good.settings.as_deref(),
+            Target::Change => Some(&self.desired.live_settings),
+            Target::Current => None,
         }
-
-        // The agents of this role share their files. The files only get new settings after the servers have tested them.
-        let has_files = self.rollouts.agents_with_new_settings().is_none()
-            && self.rollouts.target(role, name) == Target::Change;
-        has_files.then_some(&self.desired.live_settings)
     }
 
     fn target_template(&self, role: Role, name: &str) -> Option<&'a str> {
-        let Some((good, change)) = self.rollouts.revisions(role) else {
+        let Some((_, facts)) = self.rollouts.get(role) else {
             return match role {
                 Role::Servers => Some(&self.desired.revision),
                 Role::Clients | Role::NodeAgents => Some(&self.desired.client_revision),
@@ -69,20 +60,23 @@ impl<'a> ClusterState<'a> {
         };
 
         match self.rollouts.target(role, name) {
-            Target::Good => Some(&good.template),
-            Target::Change => Some(&change.template),
+            Target::Good => Some(&facts.good.template),
+            Target::Change => Some(&facts.change.template),
             Target::Current => None,
         }
     }
 
     /// Whether failed settings have made this server unresponsive. It cannot be told to reload, so it has to restart.
     fn is_silenced_by_settings(&self, role: Role, name: &str, agent: &Agent) -> bool {
-        let State::RollingBack { failure } = self.rollouts.state(role) else {
+        let Some((rollout, facts)) = self.rollouts.get(role) else {
+            return false;
+        };
+        let State::RollingBack { failure } = &rollout.state else {
             return false;
         };
 
         let failure_age = self.observed.now.duration_since(failure.at).as_secs_f64();
-        self.rollouts.changes_settings(role)
+        facts.changes_settings()
             && failure.agent == name
             && agent.is_silent()
             && agent.is(|running| running.uptime_seconds > failure_age)
