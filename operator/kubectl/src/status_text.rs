@@ -46,7 +46,7 @@ pub(super) fn age(from: Timestamp, to: Timestamp) -> String {
 
 /// Size in the largest binary unit.
 fn size(bytes: i64) -> String {
-    const UNITS: [(&str, i64); 3] = [("GB", 1 << 30), ("MB", 1 << 20), ("kB", 1 << 10)];
+    const UNITS: [(&str, i64); 3] = [("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)];
     for (unit, factor) in UNITS {
         if bytes >= factor {
             return format!("{}.{} {unit}", bytes / factor, bytes % factor * 10 / factor);
@@ -548,8 +548,8 @@ mod tests {
             assert_eq!(age(from, now()), wanted);
         }
         assert_eq!(
-            [size(12), size(1536), size(3 << 20)],
-            ["12 B", "1.5 kB", "3.0 MB"]
+            [size(12), size(1536), size(3 << 20), size(1 << 30)],
+            ["12 B", "1.5 KiB", "3.0 MiB", "1.0 GiB"]
         );
     }
 }
