@@ -9,6 +9,7 @@ pub(super) mod foreign_volumes;
 mod job_result;
 pub(super) mod lost_nodes;
 mod release;
+pub(super) mod pod_events;
 mod rollout;
 pub(super) mod safety_snapshot;
 mod security;
@@ -395,7 +396,7 @@ impl KubeObjects {
         if let Some(pod) = pod {
             let mut running = pod_status::running(pod, now);
             if running.start_problem.is_empty()
-                && let Some(why) = self.mount_refusals.get(name(&pod.metadata.name))
+                && let Some(why) = self.setup_failures.get(name(&pod.metadata.name))
             {
                 running.start_problem.clone_from(why);
             }
@@ -504,15 +505,17 @@ pub(super) fn refusal(
 }
 
 /// Whether the failure has lasted more than a few seconds and was reported recently.
-pub(super) fn is_lasting(event: &Event, now: Timestamp) -> bool {
-    let Some(last) = last_told(event) else {
+fn is_lasting(event: &Event, now: Timestamp) -> bool {
+    let (Some(first), Some(last)) = (first_told(event), last_told(event)) else {
         return false;
     };
-    let first = event
-        .first_timestamp
-        .as_ref()
-        .map_or(last, |at| at.0.as_second());
     now.as_second() - last < REFUSAL_SECONDS_MAX && last - first >= REFUSAL_SECONDS_MIN
+}
+
+/// Time of the first occurrence of an Event, in seconds.
+fn first_told(event: &Event) -> Option<i64> {
+    let first = event.first_timestamp.as_ref();
+    first.map(|at| at.0.as_second()).or_else(|| last_told(event))
 }
 
 /// The latest message about each of these objects, given by UID and name.

@@ -22,7 +22,7 @@ use kube::{Api, Client, ResourceExt as _};
 
 use super::agents::Agents;
 use super::objects::{Kind, replica_count};
-use super::observe::{self, data_copy, foreign_volumes};
+use super::observe::{self, data_copy, foreign_volumes, pod_events};
 use super::plan::Needs;
 use super::report::Recall;
 use super::rollout::stored_record;
@@ -285,7 +285,7 @@ impl Reader<'_> {
         found.refusal = self.refusal(&found, found.servers.as_ref()).await?;
         found.client_refusal = self.refusal(&found, found.clients.as_ref()).await?;
         found.claim_refusals = self.claim_refusals(&found).await?;
-        found.mount_refusals = self.mount_refusals(&found).await?;
+        found.setup_failures = self.setup_failures(&found).await?;
         found.check_jobs = self.check_jobs(&found).await?;
         found.crash_logs = self.crash_logs(&found).await;
 
@@ -342,29 +342,20 @@ impl Reader<'_> {
         Ok(observe::latest_messages(&pending, events))
     }
 
-    /// Why pods cannot mount their volumes, for example because of a missing ConfigMap. The reason is only in their Events.
-    async fn mount_refusals(&self, found: &KubeObjects) -> Result<BTreeMap<String, String>, Error> {
+    /// Why pods get no volumes or no network, for example because of a missing ConfigMap. The reason is only in their Events.
+    async fn setup_failures(&self, found: &KubeObjects) -> Result<BTreeMap<String, String>, Error> {
         let now = self.now();
         let delayed = found.pods_delayed(now);
         if delayed.is_empty() {
             return Ok(BTreeMap::new());
         }
-        let fields = "involvedObject.kind=Pod,reason=FailedMount";
-        let mut failures = list_events(self.api(), fields).await?;
-        failures.retain(|event| observe::is_lasting(event, now));
-        if !found.checks.is_empty() {
-            // Accept even a single attach failure. If an agent on another node is using the volume, Kubernetes emits this Event
-            // only once.
-            let fields = "involvedObject.kind=Pod,reason=FailedAttachVolume";
-            let attach = list_events(self.api(), fields).await?;
-            let is_of_check = |event: &Event| {
-                found
-                    .checks
-                    .iter()
-                    .any(|pod| pod.metadata.uid == event.involved_object.uid)
-            };
-            failures.extend(attach.into_iter().filter(is_of_check));
+
+        let mut events = list_events(self.api(), "involvedObject.kind=Pod,type=Warning").await?;
+        let is_attach_failure = |event: &Event| pod_events::has_reason(event, &[pod_events::ATTACH_FAILED]);
+        if events.iter().any(is_attach_failure) {
+            let fields = format!("involvedObject.kind=Pod,reason={}", pod_events::ATTACHED);
+            events.extend(list_events(self.api(), &fields).await?);
         }
-        Ok(observe::latest_messages(&delayed, failures))
+        Ok(pod_events::setup_failures(&delayed, events, now))
     }
 }

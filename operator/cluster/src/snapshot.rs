@@ -111,8 +111,8 @@ pub(super) struct KubeObjects {
     pub client_refusal: Option<String>,
     /// Why claims have no volume, by claim name.
     pub claim_refusals: BTreeMap<String, String>,
-    /// Why pods do not get their volumes, by pod name.
-    pub mount_refusals: BTreeMap<String, String>,
+    /// Why pods do not get their volumes or their network, by pod name.
+    pub setup_failures: BTreeMap<String, String>,
     /// When the agents' configuration last changed.
     pub config_changed: Option<Timestamp>,
 }
@@ -342,7 +342,7 @@ impl KubeObjects {
         self.claims.iter().filter_map(pending).collect()
     }
 
-    /// UIDs and names of the pods that may lack a volume.
+    /// UIDs and names of the pods that may lack a volume or their network.
     pub(super) fn pods_delayed(&self, now: Timestamp) -> BTreeMap<String, String> {
         let pods = self.pods.iter().chain(&self.checks);
         pods.filter(|pod| pod_status::is_delayed(pod, now))

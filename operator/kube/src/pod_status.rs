@@ -25,6 +25,12 @@ const RESTARTED_AT: &str = "kubectl.kubernetes.io/restartedAt";
 /// Number of restarts after which a container in `CrashLoopBackOff` counts as a problem.
 const RESTARTS_MAX: i32 = 3;
 
+/// A container that exits after a shorter run is restarted with a back-off. The kubelet's value.
+const BACK_OFF_RESET_SECONDS: f64 = 600.0;
+
+/// The kubelet's reason for a container that waits for its restart.
+const CRASH_LOOP: &str = "CrashLoopBackOff";
+
 /// Advice for an agent in a crash loop whose cause is not its node or volume.
 const SETTINGS: &str = "if a setting is the cause, correct spec.config or spec.extraArgs; the pod then restarts automatically";
 
@@ -269,12 +275,29 @@ fn is_failing(pod: &Pod) -> bool {
         .iter()
         .flat_map(|status| status.init_container_statuses.iter().flatten());
     init.chain(agent_container(pod)).any(|status| {
-        match waiting(status).and_then(|waiting| waiting.reason.as_deref()) {
-            Some("CrashLoopBackOff" | "RunContainerError") => status.restart_count >= RESTARTS_MAX,
+        match down_reason(status) {
+            Some(CRASH_LOOP | "RunContainerError") => status.restart_count >= RESTARTS_MAX,
             Some("InvalidImageName") => true,
             _ => false,
         }
     })
+}
+
+/// The kubelet's reason why a container does not run. After each exit in a crash loop, the kubelet reports the container as
+/// terminated until its next sync, which may take 90 s. That counts as `CrashLoopBackOff`, too.
+fn down_reason(status: &ContainerStatus) -> Option<&str> {
+    if let Some(waiting) = waiting(status) {
+        return waiting.reason.as_deref();
+    }
+
+    let exit = status.state.as_ref()?.terminated.as_ref()?;
+    let previous = status.last_state.as_ref()?.terminated.as_ref()?;
+    // A container that could not be started has the start time 1970.
+    let start = exit.started_at.as_ref().max(previous.finished_at.as_ref())?;
+    let is_short = age_seconds(start, exit.finished_at.as_ref()?.0) < BACK_OFF_RESET_SECONDS;
+    // Only init containers and sidecars may complete.
+    let is_crash = exit.exit_code != 0 || status.name == names::CONTAINER;
+    (is_short && is_crash && !has_unknown_cause(exit)).then_some(CRASH_LOOP)
 }
 
 fn sidecar_problem(pod: &Pod) -> Option<String> {
@@ -297,11 +320,8 @@ fn blocked_sidecar(pod: &Pod) -> Option<String> {
 
 /// Why a container waits.
 fn wait_reason(status: &ContainerStatus) -> Option<String> {
-    let waiting = waiting(status)?;
-    Some(reason_and_message(
-        waiting.reason.as_deref()?,
-        waiting.message.as_deref(),
-    ))
+    let message = waiting(status).and_then(|waiting| waiting.message.as_deref());
+    Some(reason_and_message(down_reason(status)?, message))
 }
 
 /// Whether `kubectl rollout restart` was run after the pod was created, and within the last hour. Older requests are ignored,
@@ -326,11 +346,12 @@ fn lost(pod: &Pod, now: Timestamp) -> Option<String> {
     let spec = pod.spec.as_ref()?;
     let status = pod.status.as_ref()?;
     let is_long_ago = |at: &Time| age_seconds(at, now) >= LOST_SECONDS_MIN;
-    let since =
-        condition(pod, "Ready", "False").and_then(|ready| ready.last_transition_time.as_ref());
-    let is_marked = since.is_some_and(is_long_ago)
-        && condition(pod, "ContainersReady", "True").is_some()
-        && spec.readiness_gates.as_ref().is_none_or(Vec::is_empty);
+    // A live kubelet reports the same conditions while a readiness gate is closed, but it gives that as the reason.
+    let since = condition(pod, "Ready", "False")
+        .filter(|ready| ready.reason.as_deref() != Some("ReadinessGatesNotReady"))
+        .and_then(|ready| ready.last_transition_time.as_ref());
+    let is_marked =
+        since.is_some_and(is_long_ago) && condition(pod, "ContainersReady", "True").is_some();
     // `deletionTimestamp` is the end of the grace period.
     let deleted = pod.metadata.deletion_timestamp.as_ref();
     // A live kubelet moves a deleted pod to a final phase, even if its container was not running.
@@ -402,12 +423,12 @@ fn init_problem(pod: &Pod) -> Option<String> {
 
 /// Why a container does not run, if that needs an explanation.
 pub fn container_problem(status: &ContainerStatus) -> Option<String> {
-    let waiting = waiting(status)?;
-    let reason = waiting.reason.as_deref().unwrap_or_default();
+    let reason = down_reason(status)?;
+    let detail = waiting(status).and_then(|waiting| waiting.message.as_deref());
     match reason {
         "" | "ContainerCreating" | "PodInitializing" => None,
-        "CrashLoopBackOff" if status.restart_count < RESTARTS_MAX => None,
-        "CrashLoopBackOff" => {
+        CRASH_LOOP if status.restart_count < RESTARTS_MAX => None,
+        CRASH_LOOP => {
             let last = last_exit(status);
             if last.is_some_and(|last| last.reason.as_deref() == Some("OOMKilled")) {
                 return Some(format!(
@@ -429,10 +450,10 @@ pub fn container_problem(status: &ContainerStatus) -> Option<String> {
                     words.trim()
                 )
             });
-            let what = reason_and_message(reason, how.as_deref().or(waiting.message.as_deref()));
+            let what = reason_and_message(reason, how.as_deref().or(detail));
             Some(format!("{what}; {SETTINGS}"))
         }
-        _ => Some(reason_and_message(reason, waiting.message.as_deref())),
+        _ => Some(reason_and_message(reason, detail)),
     }
 }
 

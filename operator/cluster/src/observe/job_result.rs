@@ -47,7 +47,7 @@ pub(super) fn of(
 ) -> CheckResult {
     let objects = &snapshot.objects;
     if let Some(pod) = objects.check_pod(job) {
-        return match objects.mount_refusals.get(&pod.name_any()) {
+        return match objects.setup_failures.get(&pod.name_any()) {
             // A node drain can end the pod with any exit code, so ignore the result. The Job is created again.
             _ if pod.metadata.deletion_timestamp.is_some() => CheckResult::Open,
             _ if was_ended_by_reboot(pod) => CheckResult::Absent,

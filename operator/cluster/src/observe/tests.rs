@@ -207,11 +207,11 @@ fn failed_volume_mount_is_reported_as_the_agents_start_problem() {
     let started = "2026-11-23T11:59:40Z".parse().unwrap();
     snapshot.pods[0].status.as_mut().unwrap().start_time = Some(Time(started));
     let event = json!({
-        "metadata": {}, "involvedObject": {"uid": "u"}, "message": "configmap \"rules\" not found",
+        "metadata": {}, "involvedObject": {"uid": "u"}, "reason": "FailedMount", "message": "configmap \"rules\" not found",
         "firstTimestamp": "2026-11-23T11:59:41Z", "lastTimestamp": "2026-11-23T11:59:57Z",
     });
     let events = vec![parse(event)];
-    snapshot.mount_refusals = latest_messages(&snapshot.pods_delayed(now()), events);
+    snapshot.setup_failures = pod_events::setup_failures(&snapshot.pods_delayed(now()), events, now());
     let problem = first_agent(&snapshot).start_problem;
     assert_eq!(problem, "configmap \"rules\" not found");
 }
@@ -298,6 +298,46 @@ fn the_kubelets_reason_for_a_failed_start_is_reported() {
         running.start_problem, "",
         "two restarts are not a problem yet"
     );
+}
+
+#[test]
+fn crash_loop_is_also_reported_between_an_exit_and_the_back_off() {
+    let exit = |start: &str, end: &str, reason: &str| {
+        json!({"terminated": {"exitCode": 1, "reason": reason, "message": "disk full",
+            "startedAt": format!("2026-11-23T{start}Z"), "finishedAt": format!("2026-11-23T{end}Z")}})
+    };
+    let agent = |state: Value| {
+        let mut pod = json!(pod(0, state));
+        pod["status"]["containerStatuses"][0]["lastState"] = exit("11:00:00", "11:00:01", "Error");
+        first_agent(&with_pods(vec![parse(pod)]))
+    };
+
+    let backing_off = agent(json!({"waiting": {"reason": "CrashLoopBackOff"}}));
+    assert_eq!(backing_off.start, Start::Failing);
+    assert_eq!(agent(exit("11:05:00", "11:05:01", "Error")), backing_off);
+
+    // Neither an exit after a long run nor a reboot of the node continues an earlier loop.
+    for state in [exit("11:05:00", "11:59:00", "Error"), exit("11:05:00", "11:05:01", "Unknown")] {
+        let running = agent(state);
+        assert_eq!((running.start, running.start_problem.as_str()), (Start::Waiting, ""));
+    }
+}
+
+#[test]
+fn readiness_gate_neither_hides_nor_feigns_a_lost_node() {
+    for (reason, is_lost) in [(None, true), (Some("ReadinessGatesNotReady"), false)] {
+        let mut pod = json!(pod(0, json!({"running": {}})));
+        pod["metadata"]["namespace"] = json!("prod");
+        pod["spec"]["nodeName"] = json!("node-2");
+        pod["spec"]["readinessGates"] = json!([{"conditionType": "gate"}]);
+        pod["status"]["conditions"] = json!([
+            {"type": "Ready", "status": "False", "reason": reason, "lastTransitionTime": "2026-11-23T11:59:00Z"},
+            {"type": "ContainersReady", "status": "True"},
+            {"type": "gate", "status": "False"},
+        ]);
+        let lost = first_agent(&with_pods(vec![parse(pod)])).lost;
+        assert_eq!(lost.contains("node-2"), is_lost, "{reason:?}");
+    }
 }
 
 #[test]
