@@ -1,6 +1,8 @@
 //! Sub-commands for one server: `transfer-leader` and `replace`. They query the servers directly instead of reading the status,
 //! so they are safe while no operator runs.
 
+use std::collections::BTreeMap;
+
 use agent_client::api::raft;
 use anyhow::{Context as _, anyhow, bail};
 use clap::Args as ClapArgs;
@@ -17,7 +19,8 @@ use operator_api::names;
 use operator_kube::agents::{Agents, Reach, Target};
 use operator_kube::stop_lock::{self, Holder};
 use operator_kube::{Error, delete_params, running};
-use operator_plan::observe::{Agent, Observed, Process};
+use operator_plan::observe::{Agent, DeletedClaim, Observed, Process, RaftData};
+use operator_plan::plan::deleted_claims::{Disruption, may_disrupt};
 use operator_plan::plan::safety::{StopMode, may_stop};
 use operator_plan::plan::{ClusterState, Desired, Slot};
 
@@ -91,7 +94,8 @@ pub async fn replace_server(
         .await
         .with_context(|| format!("cannot read StatefulSet {set}"))?;
 
-    let servers = Servers::ask(context, cluster).await?;
+    let mut servers = Servers::ask(context, cluster).await?;
+    let mut claims = servers.read_claims(context).await?;
     let own = servers.cluster.name_any();
     let state = servers.state();
     let (number, slot) = servers.find(&args.server)?;
@@ -108,7 +112,8 @@ pub async fn replace_server(
     }
     check_replaceable(&state, slot, args.delete_volume)?;
     let claim = if args.delete_volume {
-        Some(servers.spare_claim(context, number).await?)
+        let claim = claims.remove(&number);
+        Some(claim.with_context(|| format!("there is no PersistentVolumeClaim {}", names::claim(&own, number)))?)
     } else {
         None
     };
@@ -189,7 +194,13 @@ fn check_replaceable(
             slot.name
         );
     }
-    Ok(())
+
+    let how = if loses_data {
+        Disruption::Discard
+    } else {
+        Disruption::Restart
+    };
+    may_disrupt(state, slot, how).map_err(|why| anyhow!("{} is not replaced, because {why}", slot.name))
 }
 
 impl Servers {
@@ -222,6 +233,7 @@ impl Servers {
             if let Some(pod) = pods.iter().find(|pod| pod.name_any() == name) {
                 let agent = Agent {
                     process: Process::Running(running(pod, Timestamp::now())),
+                    raft_data: RaftData::Present,
                     answers: answers.remove(&slot.name),
                     ..Agent::default()
                 };
@@ -242,27 +254,31 @@ impl Servers {
         ClusterState::new(&self.desired, &self.observed)
     }
 
-    /// Reads the claim of a server. Fails if an interrupted command has already deleted the claim of another server.
-    async fn spare_claim(
-        &self,
+    /// Reads the claims of the servers that have a pod, by ordinal, and observes those that are being deleted. Must precede any
+    /// decision to stop a server.
+    async fn read_claims(
+        &mut self,
         context: &KubeContext,
-        number: usize,
-    ) -> anyhow::Result<PersistentVolumeClaim> {
-        let claims = context.api::<PersistentVolumeClaim>();
+    ) -> anyhow::Result<BTreeMap<usize, PersistentVolumeClaim>> {
+        let api = context.api::<PersistentVolumeClaim>();
         let own = self.cluster.name_any();
-        for other in (0..self.desired.servers).filter(|other| *other != number) {
-            let claim = claims.get_opt(&names::claim(&own, other)).await?;
-            if claim.is_some_and(|claim| claim.metadata.deletion_timestamp.is_some()) {
-                bail!(
-                    "the volume of server {other} is being deleted: first run kubectl consulcluster replace {own} --server {other}"
-                );
+        let mut claims = BTreeMap::new();
+        for (number, slot) in self.desired.server_slots.iter().enumerate() {
+            if !self.observed.servers.contains_key(&slot.name) {
+                continue;
             }
+            let name = names::claim(&own, number);
+            let found = api.get_opt(&name).await.with_context(|| {
+                format!("cannot check that PersistentVolumeClaim {name} is not being deleted")
+            })?;
+            let Some(claim) = found else { continue };
+
+            if let Some(deleted) = DeletedClaim::of(&claim) {
+                self.observed.deleted_claims.insert(slot.name.clone(), deleted);
+            }
+            claims.insert(number, claim);
         }
-        let name = names::claim(&own, number);
-        claims
-            .get(&name)
-            .await
-            .with_context(|| format!("cannot delete PersistentVolumeClaim {name}"))
+        Ok(claims)
     }
 
     /// A server by ordinal, pod name or node name.

@@ -109,6 +109,12 @@ pub fn evidence(desired: &Desired, observed: &Observed) -> Vec<ClusterEvent> {
     events
 }
 
+/// The warning about claims that are being deleted.
+pub fn deleted_claims(desired: &Desired, observed: &Observed) -> Option<ClusterEvent> {
+    let stall = ClusterState::new(desired, observed).deleted_claims()?;
+    Some(warning(stall.reason(), stall.to_string()))
+}
+
 /// The Event for a formed cluster with external addresses that is not fully protected.
 pub fn exposure(cluster: &operator_api::crd::ConsulCluster) -> Option<ClusterEvent> {
     cluster.status.as_ref()?.cluster_id.as_ref()?;

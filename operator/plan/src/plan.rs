@@ -6,11 +6,13 @@
 //! - Servers of another cluster are never joined.
 //! - Only one server is stopped at a time, and only while the others keep a quorum of caught-up voters. The exception is
 //!   `hibernation`, in which the user asks to stop all agents.
+//! - A server whose claim is being deleted is only stopped if the servers with intact claims can rebuild it.
 
 mod bootstrap;
 mod clients;
 mod cluster_state;
 mod data_copy;
+pub mod deleted_claims;
 mod desired;
 mod ephemeral;
 mod evidence;
@@ -261,12 +263,15 @@ const REPORT: &[Stage] = &[
     ("report data that was not moved", recovery::report_unmoved),
     ("verify the federation", federation::verify),
     ("copy data", data_copy::copy),
+    // Deleted claims come last, because they also have a condition of their own.
+    ("report deleted claims", deleted_claims::report),
 ];
 
 /// Replaces the step of any stage. Each function sees the result of the previous one.
 #[rustfmt::skip]
 const OVERRIDES: &[Override] = &[
     ("a new pod would lose the data of the ephemeral server", ephemeral::keep_pod),
+    ("the data depends on a claim that is being deleted", deleted_claims::keep_pods),
     ("a server has no external address yet", |state, step| external_access::wait_for_address(step, state.observed)),
     // Last, because the overrides above may return a wait.
     ("the step is a wait, and a reload is due meanwhile", reload::instead_of_waiting),

@@ -18,6 +18,7 @@ mod consul_objects;
 mod data_copy;
 mod deadlines;
 mod defaults;
+mod deleted_claims;
 mod ephemeral;
 mod foreign_volumes;
 mod hibernation;

@@ -30,6 +30,8 @@ pub mod condition {
     pub const CONSISTENT: &str = "Consistent";
     /// The state is well below its quota. Only for agents of 0.4.0 or later. `Ready` does not depend on it.
     pub const WITHIN_QUOTA: &str = "WithinQuota";
+    /// No server keeps data on a volume claim that is being deleted. Absent until that first happens.
+    pub const CLAIMS_INTACT: &str = "ClaimsIntact";
     /// There is a leader with a quorum, so writes are accepted.
     pub const AVAILABLE: &str = "Available";
     /// All objects were applied. An object that cannot be applied does not block the others.

@@ -25,19 +25,6 @@ pub(super) fn replace(
     };
     let claim = context.objects.claim(context.name, ordinal);
 
-    // Wait while another server's claim is being deleted: that server still runs, but loses its data when its pod is recreated.
-    let mut others = context
-        .objects
-        .claims
-        .iter()
-        .filter(|other| Some(*other) != claim);
-    if let Some(other) = others.find(|other| other.metadata.deletion_timestamp.is_some()) {
-        return Err(Error::Changed(format!(
-            "the volume of {} is being deleted",
-            other.name_any()
-        )));
-    }
-
     let record = ReplacedServer {
         server: server.to_owned(),
         node: node.to_owned(),

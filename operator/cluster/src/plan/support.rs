@@ -59,13 +59,15 @@ impl SupportState {
         let wanted = context.desired.wanted();
         let whole = wanted.iter().all(|slot| state.caught_up(slot))
             && !observed.servers.values().any(Agent::is_silent);
+        let has_last_copy =
+            (state.flagged().is_some() && !whole) || state.depends_on_deleted_claims();
         let daemon_set = objects.daemon_set.as_ref();
         SupportState {
             generation: context.cluster.metadata.generation,
             evictable: evictable(
                 state.voters(),
                 wanted.len(),
-                (state.flagged().is_some() && !whole) || has_two_servers(context),
+                has_last_copy || has_two_servers(context),
             ),
             bootstrapped: state.bootstrapped(),
             recorded: matches!(observed.bootstrap, BootstrapState::Done(_)),
@@ -86,8 +88,9 @@ impl SupportState {
 /// Number of servers that a node drain may evict at a time.
 ///
 /// It is 0 with one or two voters, because the quorum then needs every voter; a single-server cluster is the exception. It is
-/// also 0 if `needed` is set. The caller sets `needed` while the first server has the only copy of the data, and during a step
-/// that leaves two servers, because a drain may follow immediately.
+/// also 0 if `needed` is set. The caller sets `needed` while the first server has the only copy of the data, while the data
+/// depends on claims that are being deleted, and during a step that leaves two servers, because a drain may follow
+/// immediately.
 fn evictable(voters: usize, wanted: usize, needed: bool) -> i32 {
     let each_counts = voters == 2 || (voters == 1 && wanted > 1);
     if needed || each_counts { 0 } else { 1 }

@@ -39,6 +39,7 @@ pub(super) fn of_plan(
     if results.is_step_done || !is_often_refused {
         current.extend(events::step(&intent.step, observed));
     }
+    current.extend(events::deleted_claims(&observation.desired, observed));
     current.extend(rebuilt_secret(snapshot, results));
     current.extend(events::exposure(&snapshot.cluster));
 

@@ -8,13 +8,14 @@ use operator_api::crd::{ConsulClusterStatus, Remedy, condition};
 use operator_plan::status::alarms;
 
 /// The conditions that can have a line, with their labels of at most 12 characters.
-const LABELS: [(&str, &str); 7] = [
+const LABELS: [(&str, &str); 8] = [
     (condition::READY, "ready"),
     (condition::BOOTSTRAPPED, "bootstrapped"),
     (condition::SINGLE_CLUSTER, "one cluster"),
     (condition::AVAILABLE, "available"),
     (condition::CONSISTENT, "consistent"),
     (condition::STALLED, "stalled"),
+    (condition::CLAIMS_INTACT, "claims"),
     (condition::OBJECTS_APPLIED, "objects"),
 ];
 
@@ -100,7 +101,7 @@ fn has_line(found: &Condition, status: &ConsulClusterStatus) -> bool {
     match found.type_.as_str() {
         condition::READY => true,
         condition::STALLED => found.status != "False",
-        condition::OBJECTS_APPLIED => is_unmet,
+        condition::CLAIMS_INTACT | condition::OBJECTS_APPLIED => is_unmet,
         condition::AVAILABLE => is_unmet && !status.is_hibernated(),
         condition::CONSISTENT => {
             (is_unmet || alarms::kind(&found.reason).is_some()) && !repeats_available

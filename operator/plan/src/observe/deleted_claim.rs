@@ -10,21 +10,17 @@ use serde::{Deserialize, Serialize};
 pub struct DeletedClaim {
     /// Name of the claim.
     pub claim: String,
-    /// Name of its PersistentVolume. Absent if the claim was never bound.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub volume: Option<String>,
+    /// Name of its PersistentVolume.
+    pub volume: String,
 }
 
 impl DeletedClaim {
-    /// Describes the claim, if it is being deleted.
+    /// Describes the claim, if it is being deleted. A claim without a volume has no data, and is ignored.
     pub fn of(claim: &PersistentVolumeClaim) -> Option<Self> {
         claim.metadata.deletion_timestamp.as_ref()?;
         Some(DeletedClaim {
             claim: claim.metadata.name.clone()?,
-            volume: claim
-                .spec
-                .as_ref()
-                .and_then(|spec| spec.volume_name.clone()),
+            volume: claim.spec.as_ref()?.volume_name.clone()?,
         })
     }
 }

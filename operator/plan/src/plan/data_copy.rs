@@ -5,7 +5,7 @@ use super::stage::{Decision, NO_LEADER, Skip};
 use super::{Stall, Step, Waiting};
 use crate::observe::CopyState;
 
-/// Starts the copy or reports its state. This is the last stage, for two reasons: the data is only written once the cluster is
+/// Starts the copy or reports its state. This stage follows all changes, for two reasons: the data is only written once the cluster is
 /// complete, and a failing copy blocks nothing but readiness.
 pub(super) fn copy(state: &ClusterState<'_>) -> Decision {
     let from = state.desired.copies_from.clone();

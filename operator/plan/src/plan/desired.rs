@@ -21,6 +21,8 @@ pub struct Slot {
 pub struct Desired {
     /// Name of the resource.
     pub name: String,
+    /// Namespace of the resource. Empty for a local cluster.
+    pub namespace: String,
     /// Number of servers.
     pub servers: usize,
     /// All possible servers, [`MAX_SERVERS`] of them. The first `servers` are wanted.
@@ -70,6 +72,14 @@ pub enum Mode {
 }
 
 impl Desired {
+    /// The command of the kubectl plugin that gives this server a new pod.
+    pub(super) fn replace_command(&self, slot: &Slot) -> String {
+        format!(
+            "kubectl consulcluster replace {} --namespace {} --server {}",
+            self.name, self.namespace, slot.name
+        )
+    }
+
     /// Ordinal of the server with this node name.
     pub fn server_ordinal(&self, name: &str) -> Option<usize> {
         self.server_slots.iter().position(|slot| slot.name == name)
@@ -93,6 +103,7 @@ impl Desired {
         };
         let count = |number: i32| usize::try_from(number).unwrap_or(0);
         Desired {
+            namespace: cluster.namespace().unwrap_or_default(),
             servers: count(spec.servers).min(MAX_SERVERS),
             server_slots: (0..MAX_SERVERS)
                 .map(|number| slot(Mode::Server, number))

@@ -18,12 +18,15 @@ impl Stall {
             Stall::NodeLost { .. } | Stall::RequestFailed { .. } => false,
             // Lost nodes may return, but this is an outage, so the recovery is offered at once.
             Stall::QuorumLost { .. } => true,
+            // The replacement of a volume deletes the claim just before the pod.
+            Stall::ClaimDeleted { .. } => false,
             // The deadline has already passed.
             Stall::Overdue { .. } | Stall::WithoutEffect { .. } => true,
             Stall::DataLost { .. }
             | Stall::DataBeyondSpec { .. }
             | Stall::ReservedElsewhere { .. }
             | Stall::ForeignVolumes { .. }
+            | Stall::LastCopy { .. }
             | Stall::DataInUse { .. }
             | Stall::OtherCluster { .. }
             | Stall::UnknownVoter { .. }

@@ -8,6 +8,7 @@ use uuid::Uuid;
 use super::rollout::{Failure, Obstacle, Role};
 use super::safety::Unsafe;
 use super::{FederationCheck, Slot};
+use crate::observe::DeletedClaim;
 use operator_api::crd::PauseBefore;
 
 /// Start parameters of one agent. Starting a running agent has no effect.
@@ -464,6 +465,18 @@ pub enum Stall {
         clone_code: String,
         /// Value that confirms a move.
         move_code: String,
+    },
+    /// Claims are being deleted, and the other servers can rebuild their data.
+    ClaimDeleted {
+        /// The claims.
+        claims: Vec<DeletedClaim>,
+        /// The command that replaces the server of the first claim.
+        command: String,
+    },
+    /// Claims are being deleted, and the other servers cannot rebuild their data.
+    LastCopy {
+        /// The claims.
+        claims: Vec<DeletedClaim>,
     },
     /// `spec.recovery.moveAside` names a server whose data is in use.
     DataInUse {

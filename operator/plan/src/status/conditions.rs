@@ -78,9 +78,21 @@ pub(super) fn conditions(
         .then(|| federation::federated(state, step));
     said.into_iter()
         .chain(federated.map(|said| (FEDERATED, said)))
+        .chain(claims_intact(state, before).map(|said| (condition::CLAIMS_INTACT, said)))
         .chain(within_quota(state, before).map(|said| (condition::WITHIN_QUOTA, said)))
         .map(|(name, said)| to_condition(name, said, before, now, generation))
         .collect()
+}
+
+/// The condition for claims that are being deleted. It does not depend on the step, so no other problem or pause hides it.
+fn claims_intact(state: &ClusterState<'_>, before: &[Condition]) -> Option<ConditionValue> {
+    if let Some(stall) = state.deleted_claims() {
+        return Some(no(stall.reason(), stall.to_string()));
+    }
+    let was_reported = before
+        .iter()
+        .any(|old| old.type_ == condition::CLAIMS_INTACT);
+    was_reported.then(|| yes("NoClaimDeleted", "no data is on a claim that is being deleted"))
 }
 
 /// The condition for the state quota. None until a leader has reported its quota. The message has no sizes, because they would

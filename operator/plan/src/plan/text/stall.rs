@@ -4,10 +4,14 @@ use std::fmt::{self, Display, Formatter};
 use std::time::Duration;
 
 use crate::plan::release::OLDEST;
+use crate::observe::DeletedClaim;
 use crate::plan::rollout::{Failure, Obstacle};
 use crate::plan::{KeepReason, RecoveryOffer, Stall, Step};
 use operator_api::crd::Remedy;
 use operator_api::names;
+
+/// Makes a PersistentVolume outlive its claim, and reserves it for the next claim with the same name.
+const KEEP_VOLUME: &str = r#"{"spec":{"persistentVolumeReclaimPolicy":"Retain","claimRef":{"uid":null,"resourceVersion":null}}}"#;
 
 impl Stall {
     /// The stall for a step that was refused with a permanent error.
@@ -30,6 +34,7 @@ impl Stall {
             Stall::ReservedElsewhere { .. } => "ReservedElsewhere",
             Stall::QuorumLost { .. } => "QuorumLost",
             Stall::ForeignVolumes { .. } => "ForeignVolumes",
+            Stall::ClaimDeleted { .. } | Stall::LastCopy { .. } => "ClaimDeleted",
             Stall::DataInUse { .. } => "DataInUse",
             Stall::OtherCluster { .. } => "OtherCluster",
             Stall::UnknownVoter { .. } => "UnknownVoter",
@@ -187,6 +192,14 @@ impl Display for NextTry<'_> {
     }
 }
 
+fn being_deleted(claims: &[DeletedClaim]) -> String {
+    let names: Vec<_> = claims.iter().map(|claim| claim.claim.as_str()).collect();
+    match names.as_slice() {
+        [name] => format!("the volume claim {name} is being deleted"),
+        _ => format!("the volume claims {} are being deleted", names.join(", ")),
+    }
+}
+
 fn move_instead(from: &str, code: &str) -> String {
     format!(
         "if {from} is permanently gone and this resource replaces it, set that token to \"{code}\""
@@ -239,6 +252,21 @@ impl Display for Cause<'_> {
                 f,
                 "the volumes have the data of ConsulCluster {from}, so no agent starts"
             ),
+            Stall::ClaimDeleted { claims, command } => write!(
+                f,
+                "{}; the other servers can rebuild the data, so replace the pod: {command}",
+                being_deleted(claims)
+            ),
+            Stall::LastCopy { claims } => {
+                let volumes: Vec<_> = claims.iter().map(|claim| claim.volume.as_str()).collect();
+                write!(
+                    f,
+                    "{}, and no other servers can rebuild the data: do not delete a server's pod yet, because its volume would be deleted with it; \
+                     take a snapshot, run `kubectl patch pv {} -p '{KEEP_VOLUME}'`, and when that has succeeded, delete the pod of each such claim, one at a time",
+                    being_deleted(claims),
+                    volumes.join(" ")
+                )
+            }
             Stall::DataInUse { server } => write!(
                 f,
                 "spec.recovery.moveAside names {server}, which is not a server of this cluster, is stopped, or is healthy: \
