@@ -8,8 +8,8 @@ mod federation;
 pub(super) mod foreign_volumes;
 mod job_result;
 pub(super) mod lost_nodes;
-mod release;
 pub(super) mod pod_events;
+mod release;
 mod rollout;
 pub(super) mod safety_snapshot;
 mod security;
@@ -515,7 +515,9 @@ fn is_lasting(event: &Event, now: Timestamp) -> bool {
 /// Time of the first occurrence of an Event, in seconds.
 fn first_told(event: &Event) -> Option<i64> {
     let first = event.first_timestamp.as_ref();
-    first.map(|at| at.0.as_second()).or_else(|| last_told(event))
+    first
+        .map(|at| at.0.as_second())
+        .or_else(|| last_told(event))
 }
 
 /// The latest message about each of these objects, given by UID and name.

@@ -351,7 +351,8 @@ impl Reader<'_> {
         }
 
         let mut events = list_events(self.api(), "involvedObject.kind=Pod,type=Warning").await?;
-        let is_attach_failure = |event: &Event| pod_events::has_reason(event, &[pod_events::ATTACH_FAILED]);
+        let is_attach_failure =
+            |event: &Event| pod_events::has_reason(event, &[pod_events::ATTACH_FAILED]);
         if events.iter().any(is_attach_failure) {
             let fields = format!("involvedObject.kind=Pod,reason={}", pod_events::ATTACHED);
             events.extend(list_events(self.api(), &fields).await?);

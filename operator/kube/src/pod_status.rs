@@ -274,13 +274,12 @@ fn is_failing(pod: &Pod) -> bool {
         .status
         .iter()
         .flat_map(|status| status.init_container_statuses.iter().flatten());
-    init.chain(agent_container(pod)).any(|status| {
-        match down_reason(status) {
+    init.chain(agent_container(pod))
+        .any(|status| match down_reason(status) {
             Some(CRASH_LOOP | "RunContainerError") => status.restart_count >= RESTARTS_MAX,
             Some("InvalidImageName") => true,
             _ => false,
-        }
-    })
+        })
 }
 
 /// The kubelet's reason why a container does not run. After each exit in a crash loop, the kubelet reports the container as
@@ -293,7 +292,10 @@ fn down_reason(status: &ContainerStatus) -> Option<&str> {
     let exit = status.state.as_ref()?.terminated.as_ref()?;
     let previous = status.last_state.as_ref()?.terminated.as_ref()?;
     // A container that could not be started has the start time 1970.
-    let start = exit.started_at.as_ref().max(previous.finished_at.as_ref())?;
+    let start = exit
+        .started_at
+        .as_ref()
+        .max(previous.finished_at.as_ref())?;
     let is_short = age_seconds(start, exit.finished_at.as_ref()?.0) < BACK_OFF_RESET_SECONDS;
     // Only init containers and sidecars may complete.
     let is_crash = exit.exit_code != 0 || status.name == names::CONTAINER;

@@ -113,7 +113,12 @@ pub async fn replace_server(
     check_replaceable(&state, slot, args.delete_volume)?;
     let claim = if args.delete_volume {
         let claim = claims.remove(&number);
-        Some(claim.with_context(|| format!("there is no PersistentVolumeClaim {}", names::claim(&own, number)))?)
+        Some(claim.with_context(|| {
+            format!(
+                "there is no PersistentVolumeClaim {}",
+                names::claim(&own, number)
+            )
+        })?)
     } else {
         None
     };
@@ -200,7 +205,8 @@ fn check_replaceable(
     } else {
         Disruption::Restart
     };
-    may_disrupt(state, slot, how).map_err(|why| anyhow!("{} is not replaced, because {why}", slot.name))
+    may_disrupt(state, slot, how)
+        .map_err(|why| anyhow!("{} is not replaced, because {why}", slot.name))
 }
 
 impl Servers {
@@ -274,7 +280,9 @@ impl Servers {
             let Some(claim) = found else { continue };
 
             if let Some(deleted) = DeletedClaim::of(&claim) {
-                self.observed.deleted_claims.insert(slot.name.clone(), deleted);
+                self.observed
+                    .deleted_claims
+                    .insert(slot.name.clone(), deleted);
             }
             claims.insert(number, claim);
         }

@@ -11,6 +11,7 @@
 mod bootstrap;
 mod clients;
 mod cluster_state;
+mod damage;
 mod data_copy;
 pub mod deleted_claims;
 mod desired;

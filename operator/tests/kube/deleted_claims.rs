@@ -13,13 +13,19 @@ use crate::timeline::Timeline;
 async fn with_deleted_claims(servers: usize, deleted: &[usize]) -> FakeKube {
     let platform = settled(unprotected(servers)).await;
     for ordinal in deleted {
-        platform.world().delete_claim(&format!("demo-server-{ordinal}"));
+        platform
+            .world()
+            .delete_claim(&format!("demo-server-{ordinal}"));
     }
     platform
 }
 
 /// Runs the plugin's `replace`. Returns its error message.
-pub(crate) async fn replace(platform: &FakeKube, ordinal: usize, delete_volume: bool) -> Result<(), String> {
+pub(crate) async fn replace(
+    platform: &FakeKube,
+    ordinal: usize,
+    delete_volume: bool,
+) -> Result<(), String> {
     let args = ReplaceArgs {
         cluster: Some(PLACE.1.to_owned()),
         server: format!("demo-server-{ordinal}"),
@@ -52,10 +58,16 @@ async fn no_change_drain_or_command_stops_a_server_while_deleted_claims_hold_the
             timeline.until(&what, 60, is_stalled).await;
             timeline.during(&what, 700, is_stalled).await;
             for ordinal in 0..servers {
-                assert!(!platform.world().drain(&format!("demo-server-{ordinal}")), "{what}");
+                assert!(
+                    !platform.world().drain(&format!("demo-server-{ordinal}")),
+                    "{what}"
+                );
             }
             let refusal = replace(&platform, 0, false).await.unwrap_err();
-            assert!(refusal.contains("kubectl patch pv pv-data-demo-server-0"), "{refusal}");
+            assert!(
+                refusal.contains("kubectl patch pv pv-data-demo-server-0"),
+                "{refusal}"
+            );
             assert_eq!(pods(&platform), pods(&start), "{what}");
         }
     }
@@ -69,7 +81,10 @@ async fn deleted_claim_is_reported_at_once_even_in_a_paused_cluster() {
 
     let world = platform.world();
     let condition = world.condition("ClaimsIntact");
-    assert!(condition.starts_with("False") && condition.contains("data-demo-server-1"), "{condition}");
+    assert!(
+        condition.starts_with("False") && condition.contains("data-demo-server-1"),
+        "{condition}"
+    );
     assert!(world.events.contains(&"ClaimDeleted".to_owned()));
 }
 
@@ -103,7 +118,9 @@ async fn no_intact_copy_that_a_deleted_claim_depends_on_is_given_up() {
     assert!(refusal.contains("--server demo-server-0"), "{refusal}");
 
     platform.world().change("servers", json!(1));
-    Timeline::new(&platform).until("the stall", 700, is_stalled).await;
+    Timeline::new(&platform)
+        .until("the stall", 700, is_stalled)
+        .await;
     assert_eq!(pods(&platform), before);
 
     replace(&platform, 0, false).await.unwrap();
@@ -118,7 +135,9 @@ async fn volume_of_a_lost_server_is_kept_while_another_claim_is_being_deleted() 
     platform.world().change("recovery", recovery);
     platform.world().lose_node("demo-server-1");
 
-    Timeline::new(&platform).until("the stall", 300, is_stalled).await;
+    Timeline::new(&platform)
+        .until("the stall", 300, is_stalled)
+        .await;
     assert!(!platform.world().is_claim_deleted("demo-server-1"));
 }
 

@@ -15,6 +15,7 @@ mod cluster_secrets;
 mod common_metadata;
 mod config_check;
 mod consul_objects;
+mod damaged_files;
 mod data_copy;
 mod deadlines;
 mod defaults;

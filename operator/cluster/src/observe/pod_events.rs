@@ -81,7 +81,11 @@ mod tests {
 
     #[test]
     fn failed_attachment_is_named_until_the_volume_is_attached() {
-        let timeouts = [(ATTACH_FAILED, 700), ("FailedMount", 130), ("FailedMount", 10)];
+        let timeouts = [
+            (ATTACH_FAILED, 700),
+            ("FailedMount", 130),
+            ("FailedMount", 10),
+        ];
         assert_eq!(failure(&timeouts).unwrap(), "FailedAttachVolume 700");
         assert_eq!(failure(&[(ATTACHED, 10), (ATTACH_FAILED, 30)]), None);
     }

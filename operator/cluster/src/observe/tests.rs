@@ -211,7 +211,8 @@ fn failed_volume_mount_is_reported_as_the_agents_start_problem() {
         "firstTimestamp": "2026-11-23T11:59:41Z", "lastTimestamp": "2026-11-23T11:59:57Z",
     });
     let events = vec![parse(event)];
-    snapshot.setup_failures = pod_events::setup_failures(&snapshot.pods_delayed(now()), events, now());
+    snapshot.setup_failures =
+        pod_events::setup_failures(&snapshot.pods_delayed(now()), events, now());
     let problem = first_agent(&snapshot).start_problem;
     assert_eq!(problem, "configmap \"rules\" not found");
 }
@@ -317,9 +318,15 @@ fn crash_loop_is_also_reported_between_an_exit_and_the_back_off() {
     assert_eq!(agent(exit("11:05:00", "11:05:01", "Error")), backing_off);
 
     // Neither an exit after a long run nor a reboot of the node continues an earlier loop.
-    for state in [exit("11:05:00", "11:59:00", "Error"), exit("11:05:00", "11:05:01", "Unknown")] {
+    for state in [
+        exit("11:05:00", "11:59:00", "Error"),
+        exit("11:05:00", "11:05:01", "Unknown"),
+    ] {
         let running = agent(state);
-        assert_eq!((running.start, running.start_problem.as_str()), (Start::Waiting, ""));
+        assert_eq!(
+            (running.start, running.start_problem.as_str()),
+            (Start::Waiting, "")
+        );
     }
 }
 

@@ -61,7 +61,11 @@ impl<'a> ClusterState<'a> {
 ///
 /// # Errors
 /// The claims that the user has to deal with first.
-pub fn may_disrupt(state: &ClusterState<'_>, slot: &Slot, how: Disruption) -> Result<(), Box<Stall>> {
+pub fn may_disrupt(
+    state: &ClusterState<'_>,
+    slot: &Slot,
+    how: Disruption,
+) -> Result<(), Box<Stall>> {
     let Some(stall) = state.deleted_claims() else {
         return Ok(());
     };
@@ -77,7 +81,11 @@ pub fn may_disrupt(state: &ClusterState<'_>, slot: &Slot, how: Disruption) -> Re
         Disruption::Discard => is_majority(others, state.voters()),
         Disruption::Remove => is_majority(others, state.voters() - usize::from(state.votes(slot))),
     };
-    if is_safe { Ok(()) } else { Err(Box::new(stall)) }
+    if is_safe {
+        Ok(())
+    } else {
+        Err(Box::new(stall))
+    }
 }
 
 /// The stall that takes the place of `step`, if that step would give up data that the other servers cannot rebuild.

@@ -186,12 +186,15 @@ pub(super) fn report_unrepairable(state: &ClusterState<'_>) -> Decision {
     }
 
     let stuck = |slot: &Slot| {
-        let error = state.stuck(slot)?.to_owned();
+        let mut error = state.stuck(slot)?.to_owned();
         if outdated(state, slot) {
             return None;
         }
         if let Some(step) = report::explain_stuck_server(state, &slot.name) {
             return Some(step);
+        }
+        if let Some(remedy) = super::damage::remedy(state, slot) {
+            error = format!("{error}; {remedy}");
         }
         let agent = slot.name.clone();
         Some(Step::Stalled(Stall::Stuck { agent, error }))

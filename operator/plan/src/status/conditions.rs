@@ -92,7 +92,12 @@ fn claims_intact(state: &ClusterState<'_>, before: &[Condition]) -> Option<Condi
     let was_reported = before
         .iter()
         .any(|old| old.type_ == condition::CLAIMS_INTACT);
-    was_reported.then(|| yes("NoClaimDeleted", "no data is on a claim that is being deleted"))
+    was_reported.then(|| {
+        yes(
+            "NoClaimDeleted",
+            "no data is on a claim that is being deleted",
+        )
+    })
 }
 
 /// The condition for the state quota. None until a leader has reported its quota. The message has no sizes, because they would

@@ -3,8 +3,8 @@
 use std::fmt::{self, Display, Formatter};
 use std::time::Duration;
 
-use crate::plan::release::OLDEST;
 use crate::observe::DeletedClaim;
+use crate::plan::release::OLDEST;
 use crate::plan::rollout::{Failure, Obstacle};
 use crate::plan::{KeepReason, RecoveryOffer, Stall, Step};
 use operator_api::crd::Remedy;
