@@ -11,6 +11,7 @@ mod dns;
 mod letter_case;
 mod lifecycle;
 mod login;
+mod new_token;
 mod replication;
 mod restore;
 mod round_trips;

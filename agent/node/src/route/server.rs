@@ -209,8 +209,9 @@ impl Server {
             Err(error) => return Some(Err(error)),
         }
         let age = self.fresh_contact(options)?;
+        let is_behind = self.is_behind();
         match self.found(caller, query, age) {
-            Err(Error::NoLeader) if self.is_behind() => None,
+            Err(Error::NoLeader) if is_behind => None,
             found => Some(found),
         }
     }
