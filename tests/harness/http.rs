@@ -1,4 +1,4 @@
-use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
+use std::io::{self, BufRead as _, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
@@ -111,8 +111,8 @@ impl Http {
 
 /// A keep-alive connection for several requests.
 #[derive(Debug)]
-pub struct Connection {
-    stream: BufReader<TcpStream>,
+pub struct Connection<S = TcpStream> {
+    stream: BufReader<S>,
     host: SocketAddr,
 }
 
@@ -126,10 +126,26 @@ impl Connection {
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(limit))?;
         stream.set_write_timeout(Some(limit))?;
-        Ok(Self {
+        Ok(Self::over(stream, address))
+    }
+
+    /// Waits up to `limit` for the response to a request that has timed out.
+    ///
+    /// # Errors
+    /// As [`Http::request`].
+    pub fn late_reply(&mut self, limit: Duration) -> io::Result<Reply> {
+        self.stream.get_ref().set_read_timeout(Some(limit))?;
+        self.reply()
+    }
+}
+
+impl<S: Read + Write> Connection<S> {
+    /// Uses a stream that is connected to `host`.
+    pub fn over(stream: S, host: SocketAddr) -> Self {
+        Self {
             stream: BufReader::new(stream),
-            host: address,
-        })
+            host,
+        }
     }
 
     /// Sends one request and reads its answer. The connection cannot be used after an error.
@@ -153,15 +169,6 @@ impl Connection {
         body: &[u8],
     ) -> io::Result<Reply> {
         self.send(method, path, Some(content_type), body)?;
-        self.reply()
-    }
-
-    /// Waits up to `limit` for the response to a request that has timed out.
-    ///
-    /// # Errors
-    /// As [`Http::request`].
-    pub fn late_reply(&mut self, limit: Duration) -> io::Result<Reply> {
-        self.stream.get_ref().set_read_timeout(Some(limit))?;
         self.reply()
     }
 
@@ -200,7 +207,11 @@ impl Connection {
         Ok(Some(lines))
     }
 
-    fn send(
+    /// Sends a request without reading its response.
+    ///
+    /// # Errors
+    /// If the connection fails.
+    pub fn send(
         &mut self,
         method: &str,
         path: &str,

@@ -5,6 +5,7 @@ mod api;
 mod commands;
 mod invariants;
 mod load;
+mod service;
 mod snapshots;
 mod test_env;
 mod tokens;

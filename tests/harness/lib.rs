@@ -5,6 +5,7 @@
 
 mod address;
 mod agent;
+mod application;
 mod binary;
 mod callers;
 mod cluster;
@@ -25,6 +26,7 @@ mod wait;
 
 pub use address::AddressBlock;
 pub use agent::{Agent, Output, copy_data, run};
+pub use application::{Application, FailedRequest, LoadBalancer};
 pub use binary::{LAST_RELEASE, binary, released_agent};
 pub use callers::{Caller, Calls};
 pub use cluster::{Cluster, SERVERS};

@@ -1,4 +1,5 @@
-//! All nodes are drained one after another under a write load. The PodDisruptionBudget alone keeps the quorum.
+//! All nodes are drained one after another under a write load. The PodDisruptionBudget alone keeps the quorum, and an
+//! application behind the Service notices nothing.
 
 use std::time::Instant;
 
@@ -53,6 +54,7 @@ fn draining_all_nodes_keeps_the_quorum() {
     );
     let writers = Writers::start(&env.kube, &env.namespace, "c", 3);
     writers.wait_for_progress(100);
+    let application = env.start_application("c");
     let mut rejected = 0;
     if nodes.len() == 1 {
         // The pods have no other node, so this one must stay schedulable.
@@ -75,6 +77,9 @@ fn draining_all_nodes_keeps_the_quorum() {
     }
     env.wait_replaced("c", &before);
     writers.wait_for_progress(100);
+    if let Some(application) = application {
+        application.assert_no_failure();
+    }
     let attempts = writers.check(&env.kube, &env.namespace, "c-server-0");
     let events = watch.stop();
     let outages = outages(&events, "c");

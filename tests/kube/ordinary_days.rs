@@ -254,6 +254,8 @@ fn valid_edits_are_rolled_out_during_routine_disturbances_without_a_stall() {
         )]
     });
 
+    let application = env.start_application("c");
+
     let mut pools = Vec::new();
     let mut edits = BTreeMap::<Edit, usize>::new();
     let mut disturbances = BTreeMap::<Disturbance, usize>::new();
@@ -281,6 +283,9 @@ fn valid_edits_are_rolled_out_during_routine_disturbances_without_a_stall() {
         }
     }
 
+    if let Some(application) = application {
+        application.assert_no_failure();
+    }
     let attempts = writers.check(&env.kube, &env.namespace, "c-server-0");
     assert_never_stalled(&watch.stop());
     rules.finish();

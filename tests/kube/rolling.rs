@@ -1,8 +1,7 @@
 //! Rolling changes under a constant write load: which writes fail, how long no write is acknowledged, and that no
-//! acknowledged write is lost.
+//! acknowledged write is lost. An application behind the Service must notice nothing.
 
-use std::net::{SocketAddr, TcpStream};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use serde_json::{Value, json};
 use tests::{
@@ -31,6 +30,7 @@ fn writes_fail_only_at_the_server_that_is_replaced() {
     let (env, rules, watch) = start_three_servers("rolling");
     let writers = Writers::start(&env.kube, &env.namespace, "c", 3);
     writers.wait_for_progress(100);
+    let application = env.start_application("c");
     let before = env.server_uids("c");
 
     let begun = Instant::now();
@@ -39,6 +39,9 @@ fn writes_fail_only_at_the_server_that_is_replaced() {
     env.wait_replaced("c", &before);
     let took = begun.elapsed();
     writers.wait_for_progress(100);
+    if let Some(application) = application {
+        application.assert_no_failure();
+    }
 
     let updated = env.server_uids("c");
     let mut refused = spec.clone();
@@ -82,10 +85,22 @@ fn upgrade_agents(env: &TestEnv) -> (Value, Writers) {
     env.wait_ready("c");
     let writers = Writers::start(&env.kube, &env.namespace, "c", 3);
     writers.wait_for_progress(100);
+    let application = env.start_application("c");
     let before = env.server_uids("c");
     spec["image"] = json!("localhost/agent:test");
     env.apply("c", spec.clone());
     env.wait_replaced("c", &before);
+
+    if let Some(application) = application {
+        // A stopping agent of 0.7.0 fails its blocking queries, and closes its connections without notice.
+        let mut failures = application.stop();
+        failures.retain(|failed| {
+            let is_of_old_agent =
+                failed.is_keep_alive_error || failed.why == "500: agent is shutting down";
+            !(is_of_old_agent && LAST_RELEASE == "0.7.0")
+        });
+        assert!(failures.is_empty(), "{failures:#?}");
+    }
     (spec, writers)
 }
 
@@ -230,37 +245,4 @@ fn scaling_between_three_servers_and_one_loses_no_write_and_needs_no_repair() {
     assert_eq!(repairs.count(), 0, "{events:#?}");
     load.check(&env.kube, "c-server-0");
     rules.finish();
-}
-
-#[test]
-#[ignore = "make test-all"]
-fn the_service_refuses_no_connection_in_a_rolling_restart() {
-    crate::require_bare_provider();
-    let env = TestEnv::new("no-refusal");
-    env.apply("c", json!({"servers": 3}));
-    env.wait_ready("c");
-    env.wait_pods_ready("c", 3);
-    let service = env
-        .kube
-        .get(&Resource::SERVICES.one(&env.namespace, "c"))
-        .expect("the Service");
-    let ip = service["spec"]["clusterIP"].as_str().expect("an address");
-    let address = SocketAddr::new(ip.parse().expect("an address"), 8501);
-    let connect = || TcpStream::connect_timeout(&address, Duration::from_secs(10));
-    tests::wait_for("the Service leads to a server", connect);
-    let before = env.server_uids("c");
-    env.apply(
-        "c",
-        json!({"servers": 3, "podMetadata": {"annotations": {"changed": "once"}}}),
-    );
-    let failures = std::thread::scope(|scope| {
-        let restart = scope.spawn(|| env.wait_replaced("c", &before));
-        let mut failures = Vec::new();
-        while !restart.is_finished() {
-            failures.extend(connect().err());
-            std::thread::sleep(Duration::from_millis(20));
-        }
-        failures
-    });
-    assert!(failures.is_empty(), "{failures:?}");
 }

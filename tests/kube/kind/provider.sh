@@ -9,7 +9,6 @@ unsupported=(
     "load_balancers_are_turned_on_and_off_without_losing_a_write: it adds a machine to the network of the nodes"
     "a_load_balancer_carries_hundreds_of_connections_from_one_address: it adds a machine to the network of the nodes"
     "coredns_with_the_documented_configuration_resolves_services: it runs CoreDNS on a node"
-    "the_service_refuses_no_connection_in_a_rolling_restart: it connects from a node"
 )
 
 build_programs() {
