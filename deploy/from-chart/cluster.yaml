@@ -11,6 +11,8 @@ spec:
   # Without ACLs, write {enabled: false}.
   acl: {enabled: true}
   mesh: {}
+  # The Service consul-dns needs this. Remove it if the chart has no such Service.
+  dns: {}
   config:
     ui_config:
       enabled: true

@@ -160,30 +160,39 @@ fn services_policies_and_sidecars_match_the_spec() {
     });
     assert!(closed["spec"]["ports"][0]["nodePort"].is_null());
     assert!(closed["spec"]["externalTrafficPolicy"].is_null());
+    assert_eq!(closed["spec"]["sessionAffinity"], "ClientIP");
     let annotations = &closed["metadata"]["annotations"];
     assert_eq!(*annotations, json!({"example.com/cloud": "1"}));
 
     let budget = Resource::BUDGETS.one(&env.namespace, "c-server");
     env.kube.get(&budget).expect("the budget");
     spec["disruptionBudget"] = json!(false);
-    spec["dns"] = json!({"enabled": false});
     spec["networkPolicy"] = json!(false);
     env.apply("c", spec.clone());
-    for path in [service("c-dns"), policy, budget] {
+    let wait_deleted = |path: &str| {
         wait_for(&format!("{path} is deleted"), || {
-            match env.kube.get(&path) {
+            match env.kube.get(path) {
                 Ok(_) => Err("it still exists".to_owned()),
                 Err(error) if error.status == 404 => Ok(()),
                 Err(error) => Err(error.to_string()),
             }
         });
-    }
+    };
+    wait_deleted(&policy);
+    wait_deleted(&budget);
     assert_eq!(
         set_updates(&env),
         updates,
         "the pods were updated although nothing changed for them"
     );
-    change_cpu_request(&env, spec);
+    change_cpu_request(&env, spec.clone());
+
+    // The server restarts to close its DNS port.
+    let before = env.server_uids("c");
+    spec["dns"] = json!({"enabled": false});
+    env.apply("c", spec);
+    wait_deleted(&service("c-dns"));
+    env.wait_replaced("c", &before);
 }
 
 /// Service addresses are only reachable from a node. With the provider `bare`, the tests run on a node, and CoreDNS is installed.

@@ -237,8 +237,8 @@ pub struct ConsulClusterSpec {
     pub client_daemon_set: bool,
 
     /// Create NetworkPolicies that allow only agents of this cluster to reach the agents' Raft and gossip
-    /// ports. Default: false. The HTTP, HTTPS and gRPC ports and the clients' DNS port stay open to all
-    /// sources. If `dns` is set, the servers' DNS port is also open.
+    /// ports. Default: false. The HTTP, HTTPS and gRPC ports stay open to all sources, and so does the DNS
+    /// port if `dns` is set.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub network_policy: bool,
 
@@ -258,7 +258,8 @@ pub struct ConsulClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub service: Option<ServiceOptions>,
 
-    /// Service `NAME-dns`, through which the servers answer DNS on port 53. Default: none.
+    /// Service `NAME-dns`, through which the servers answer DNS on port 53. Queries need no ACL token. Default: none, and agents
+    /// answer DNS only inside their own pod. Turning this on or off restarts the agents one at a time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dns: Option<Dns>,
 

@@ -44,6 +44,8 @@ pub const HIBERNATED: &str = "consulcluster.dev/hibernated-servers";
 pub const WOKEN: &str = "consulcluster.dev/woken-revision";
 /// Annotation of a ConsulCluster and of its server pods, which marks that they use the defaults of release 0.4.0.
 pub const DEFAULTS: &str = "consulcluster.dev/defaults";
+/// Annotation of workloads and pods: whether the cluster had `spec.dns` at first. Revision labels cover only a later change.
+pub const DNS_BASELINE: &str = "consulcluster.dev/dns-baseline";
 /// Annotation of the servers' StatefulSet: hashes of the completed checks of pods and configurations.
 pub const CHECKED: &str = "consulcluster.dev/checked";
 

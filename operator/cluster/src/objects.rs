@@ -5,6 +5,7 @@ mod ca_bundle;
 mod client_data;
 mod config_files;
 mod data_copy;
+pub(super) mod dns_port;
 mod external_access;
 mod image_check;
 mod job_hash;

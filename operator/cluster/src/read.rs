@@ -6,6 +6,7 @@ mod details;
 pub(super) mod federation;
 mod lost_nodes;
 mod node_agents;
+mod permissions;
 mod rollout;
 pub(super) mod secrets;
 mod security;
@@ -21,7 +22,7 @@ use kube::api::{ApiResource, DynamicObject, ListParams};
 use kube::{Api, Client, ResourceExt as _};
 
 use super::agents::Agents;
-use super::objects::{Kind, replica_count};
+use super::objects::{Kind, dns_port, replica_count};
 use super::observe::{self, data_copy, foreign_volumes, pod_events};
 use super::plan::Needs;
 use super::report::Recall;
@@ -86,6 +87,7 @@ impl<'a> Reader<'a> {
 
         let mut cluster = self.cluster.clone();
         defaults::fill_in(&mut cluster, &objects);
+        dns_port::fill_in(&mut cluster, &objects);
         secrets::record_stages(&mut cluster, &secrets);
 
         let targets = targets::running(

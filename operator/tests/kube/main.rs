@@ -20,6 +20,7 @@ mod data_copy;
 mod deadlines;
 mod defaults;
 mod deleted_claims;
+mod dns_port;
 mod ephemeral;
 mod foreign_volumes;
 mod hibernation;

@@ -61,6 +61,29 @@ async fn settings_that_cannot_take_effect_are_named_in_the_status() {
 }
 
 #[tokio::test]
+async fn a_missing_permission_to_replace_lost_servers_is_reported_before_a_node_is_lost() {
+    let start = settled(json!({"servers": 3})).await;
+    for resource in ["nodes", "persistentvolumes"] {
+        let platform = start.fork();
+        let is_reported = async || {
+            rounds(&platform, 1).await;
+            let message = platform.world().condition("Reconciling");
+            message.contains("replaceLostServerAfterSeconds has no effect")
+        };
+        platform.world().forbidden = resource;
+        assert!(!is_reported().await, "no field needs {resource}");
+
+        let recovery = json!({"replaceLostServerAfterSeconds": 600});
+        platform.world().change("recovery", recovery);
+        assert!(is_reported().await, "{resource}");
+        assert!(platform.world().events.contains(&"NodesNotReadable".into()));
+
+        platform.world().forbidden = "";
+        assert!(!is_reported().await, "{resource}");
+    }
+}
+
+#[tokio::test]
 async fn the_certificate_is_reissued_for_new_names_or_a_new_datacenter() {
     let platform = settled(json!({"servers": 1})).await;
     platform

@@ -37,7 +37,8 @@ pub(super) fn for_servers(cluster: &ConsulCluster) -> NetworkPolicy {
     policy(cluster, &names::server(own_name(cluster)), servers, rules)
 }
 
-/// Allows gossip with clients from agents of this cluster, and HTTP and DNS from everywhere.
+/// Allows gossip with clients from agents of this cluster, and HTTP and DNS from everywhere. Whether clients answer
+/// DNS queries depends on their revision: see `dns_port`.
 pub(super) fn for_clients(cluster: &ConsulCluster) -> NetworkPolicy {
     let values = vec!["client".to_owned(), "client-agent".to_owned()];
     let role = typed! { LabelSelectorRequirement { key: names::ROLE, operator: "In", values } };

@@ -1,7 +1,7 @@
 //! StatefulSets and the DaemonSet.
 
 use super::pod_template::PodRole;
-use super::{config_files, names, own_name, role_settings};
+use super::{config_files, dns_port, names, own_name, role_settings};
 use crate::{pod_status, trial};
 use operator_api::crd::{ConsulCluster, Retention, Storage};
 use operator_api::k8s::types::{
@@ -255,6 +255,7 @@ fn labelled_template(
     live: Option<Live<'_>>,
 ) -> Template {
     let (mut template, revision) = role_settings::template(cluster, image, role, workload, live);
+    let revision = dns_port::revision(cluster, revision);
 
     if role == PodRole::Servers && cluster.spec.resources.is_some() {
         revision.note_resizable(workload, live.map(|(metadata, _)| metadata));
@@ -277,6 +278,8 @@ fn labelled_template(
     if same.is_none_or(pods::selects_os) {
         pods::select_linux(&mut template);
     }
+
+    dns_port::add_to_template(&mut template, workload, cluster, role, same);
 
     set_label(template.metadata(), names::REVISION, label);
     template

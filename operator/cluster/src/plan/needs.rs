@@ -20,6 +20,7 @@ pub(crate) struct Needs {
     pub named_set: bool,
     pub restore: bool,
     pub protection: bool,
+    pub node_permissions: bool,
     pub security: bool,
     pub management_tokens: bool,
     pub node_agent_settings: bool,
@@ -52,6 +53,7 @@ impl Needs {
         let mut claims = claims::unlisted(context);
         claims.extend(relabel::missing_claims(context).filter_map(|claim| claim.metadata.name));
 
+        let recovery = &snapshot.cluster.spec.recovery;
         Ok(Needs {
             support,
             ca_bundles: rotates_ca || (support && ca_bundle::is_in_use(context)),
@@ -62,6 +64,7 @@ impl Needs {
                 && !observation.desired.paused
                 && !super::needs_upgrade(&decision.step),
             protection: is_probe_due(snapshot, &decision.step),
+            node_permissions: recovery.replace_lost_server_after_seconds.is_some(),
             security,
             management_tokens: has_task(Task::RevokeFormerTokens)
                 || (enforces_acls && has_task(Task::Secure(Scope::All))),

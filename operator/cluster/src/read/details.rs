@@ -50,6 +50,9 @@ impl Reader<'_> {
         if needs.protection {
             details.is_protection_enforced = self.is_protection_enforced().boxed().await;
         }
+        if needs.node_permissions {
+            details.lacks_node_permissions = self.lacks_node_permissions().boxed().await;
+        }
 
         let leader = needs.leader.as_ref();
         if needs.security {

@@ -7,6 +7,7 @@ use kube::ResourceExt as _;
 use super::results::Results;
 use super::{Input, Memory, spec_warnings};
 use crate::events::{self, ClusterEvent, warning};
+use crate::objects::dns_port;
 use crate::snapshot::Snapshot;
 use crate::{defaults, names, pod_status};
 use operator_plan::plan::Step;
@@ -102,10 +103,8 @@ fn warnings(input: Input<'_>) -> Vec<ClusterEvent> {
         .chain(new_failure.map(|failure| ("TrialFailed", failure.to_string())))
         .chain(best_effort(snapshot).map(|note| ("BestEffort", note)))
         .chain(former_defaults(snapshot).map(|note| ("FormerDefaults", note)))
-        .chain(spec_warnings::all(
-            &snapshot.cluster,
-            snapshot.secrets.own.as_ref(),
-        ))
+        .chain(open_dns(snapshot).map(|note| ("OpenDnsPort", note)))
+        .chain(spec_warnings::all(snapshot))
         .chain(skipped.map(|note| ("CheckSkipped", note.clone())))
         .map(|(reason, note)| warning(reason, note))
         .collect()
@@ -122,6 +121,12 @@ pub(super) fn out_of_memory(snapshot: &Snapshot, now: Timestamp) -> impl Iterato
         };
         (now.duration_since(at) < OUT_OF_MEMORY_AGE_MAX)
             .then(|| format!("{name} ran out of memory at {at}: raise the memory in spec.{field}"))
+    })
+}
+
+fn open_dns(snapshot: &Snapshot) -> Option<String> {
+    dns_port::closes_with_next_revision(&snapshot.cluster, &snapshot.objects).then(|| {
+        "every pod can query the agents' DNS port without a token, until their next rollout closes it: set spec.dns if applications use this port, or run kubectl consulcluster restart to close it now".to_owned()
     })
 }
 

@@ -5,16 +5,16 @@ use kube::core::{Selector, SelectorExt as _};
 use serde_json::Value;
 
 use crate::names;
+use crate::snapshot::Snapshot;
 use operator_api::crd::{ConsulCluster, quantity};
 use operator_plan::agent_config::{configurations, field, role_config};
 use operator_plan::plan::Mode;
 use operator_plan::security::{ClusterSecrets, agent_files};
 
 /// The reason and the note of each warning.
-pub(super) fn all(
-    cluster: &ConsulCluster,
-    secrets: Option<&ClusterSecrets>,
-) -> Vec<(&'static str, String)> {
+pub(super) fn all(snapshot: &Snapshot) -> Vec<(&'static str, String)> {
+    let cluster = &snapshot.cluster;
+    let secrets = snapshot.secrets.own.as_ref();
     let found = [
         (
             "ConfigOverridden",
@@ -23,11 +23,26 @@ pub(super) fn all(
         ("WritesRestricted", restricted_writes(cluster)),
         ("ServersNotSpread", foreign_anti_affinity(cluster)),
         ("QuotaAboveMemory", quota_above_memory(cluster)),
+        ("NodesNotReadable", unreadable_nodes(snapshot)),
+        ("CaBundleNotCopied", uncopied_ca_bundle(snapshot)),
     ];
     found
         .into_iter()
         .filter_map(|(reason, note)| Some((reason, note?)))
         .collect()
+}
+
+fn unreadable_nodes(snapshot: &Snapshot) -> Option<String> {
+    snapshot.details.lacks_node_permissions.then(|| {
+        "spec.recovery.replaceLostServerAfterSeconds has no effect, because the operator may not read Nodes and PersistentVolumes: set the chart value readNodes=true".to_owned()
+    })
+}
+
+fn uncopied_ca_bundle(snapshot: &Snapshot) -> Option<String> {
+    snapshot.cluster.spec.ca_bundle()?;
+    (!snapshot.watches_all_namespaces).then(|| {
+        "spec.tls.caBundle is published only in this namespace, because the operator watches no other: if other namespaces need a copy, remove the chart value watchNamespace".to_owned()
+    })
 }
 
 fn overridden(cluster: &ConsulCluster, secrets: &ClusterSecrets) -> Option<String> {

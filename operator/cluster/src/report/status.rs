@@ -26,7 +26,7 @@ pub(super) struct Update {
     pub current: ConsulClusterStatus,
     /// The resource with the new status, if the stored one is outdated.
     pub to_write: Option<ConsulCluster>,
-    /// Whether the stored status was up to date apart from its timestamp, and neither a restore nor deletion protection is pending.
+    /// Whether the stored status was up to date apart from its timestamp, and no restore, deletion protection or permission is pending.
     pub is_settled: bool,
 }
 
@@ -98,7 +98,10 @@ pub(super) fn update(
     let is_old =
         observed_time.is_none_or(|at| now.duration_since(at.0).unsigned_abs() > STATUS_AGE_MAX);
     let changed = is_changed(stored.as_ref(), &status);
-    let is_settled = !changed && !initial_restore::is_open(&cluster) && is_protected;
+    // No watch reports that a permission was granted.
+    let is_permitted = !snapshot.details.lacks_node_permissions;
+    let is_settled =
+        !changed && !initial_restore::is_open(&cluster) && is_protected && is_permitted;
     let to_write = (changed || is_old).then(|| {
         status.observed_time = Some(Time(now));
         status.operator = Some(identity.to_owned());
@@ -167,7 +170,7 @@ fn render(input: Input<'_>, cluster: &ConsulCluster, step: &Step) -> ConsulClust
     status.servers = i32::try_from(pods.count()).unwrap_or(i32::MAX);
     status.selector = Some(names::pod_selector(&snapshot.name, "server"));
 
-    let warnings = spec_warnings::all(cluster, snapshot.secrets.own.as_ref());
+    let warnings = spec_warnings::all(snapshot);
     let failure = if step.reports_failure() {
         None
     } else {

@@ -29,6 +29,8 @@ pub(crate) struct Details {
     pub restore: Option<Result<Option<ConsulRestore>, String>>,
     /// Whether Kubernetes enforces `spec.deletionProtection`.
     pub is_protection_enforced: Option<bool>,
+    /// Whether the operator may not read the objects that show whether a server's node is lost.
+    pub lacks_node_permissions: bool,
     pub security: Option<SecurityAnswers>,
     /// The current and former management tokens that exist.
     pub management_tokens: Option<Vec<KnownToken>>,

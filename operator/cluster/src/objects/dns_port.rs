@@ -1,0 +1,95 @@
+//! Whether agents answer DNS queries from other pods. A query needs no ACL token, so they do that only with `spec.dns`.
+//!
+//! Revision labels of release 0.7.0 do not cover `spec.dns`, and must not change. So a cluster records in [`names::DNS_BASELINE`]
+//! whether it had `spec.dns` at first, and its revisions get other labels while the spec differs from that baseline.
+
+use kube::ResourceExt as _;
+use serde_json::Value;
+
+use super::revision::Revision;
+use super::{PodRole, Workload, names};
+use crate::snapshot::KubeObjects;
+use operator_api::crd::ConsulCluster;
+use operator_api::k8s::annotate;
+use operator_api::k8s::types::{ObjectMeta, PodTemplateSpec};
+use operator_plan::agent_config::{field, role_file};
+use operator_plan::pods::Template;
+
+/// Sidecars can still query their agent.
+const LOOPBACK_ARGUMENT: &str = r#"-hcl=addresses { dns = "127.0.0.1" }"#;
+
+/// Copies the recorded baseline to the in-memory resource. Pods have it too, because they can outlive their StatefulSet.
+pub(crate) fn fill_in(cluster: &mut ConsulCluster, objects: &KubeObjects) {
+    let sets = objects.servers.iter().map(|set| &set.metadata);
+    let pods = objects.pods.iter().map(|pod| &pod.metadata);
+    let baseline = sets.chain(pods).find_map(recorded);
+    let baseline = baseline.unwrap_or_else(|| is_requested(cluster));
+    let annotations = cluster.annotations_mut();
+    annotations.insert(names::DNS_BASELINE.to_owned(), baseline.to_string());
+}
+
+/// Whether the servers answer other pods without `spec.dns`, until they get their next revision.
+pub(crate) fn closes_with_next_revision(cluster: &ConsulCluster, objects: &KubeObjects) -> bool {
+    let template = objects.servers.as_ref().and_then(Workload::template);
+    !baseline(cluster)
+        && is_closed(cluster, PodRole::Servers)
+        && template.is_some_and(|template| !follows_spec(template))
+}
+
+/// The revision, with other hashes if `spec.dns` differs from the baseline.
+pub(super) fn revision(cluster: &ConsulCluster, revision: Revision) -> Revision {
+    if is_requested(cluster) == baseline(cluster) {
+        return revision;
+    }
+    let other = |hash: &str| operator_plan::plan::hash(&format!("{hash} dns"));
+    Revision {
+        current: other(&revision.current),
+        without_resources: other(&revision.without_resources),
+    }
+}
+
+/// Records the baseline, and binds DNS to the loopback address unless the spec asks for more. `same` is the live template, if it
+/// has the same revision. One from release 0.7.0 stays as it is, so that an operator upgrade restarts nothing.
+pub(super) fn add_to_template(
+    template: &mut Template,
+    workload: &mut ObjectMeta,
+    cluster: &ConsulCluster,
+    role: PodRole,
+    same: Option<&PodTemplateSpec>,
+) {
+    let baseline = baseline(cluster).to_string();
+    annotate(workload, names::DNS_BASELINE, &baseline);
+    if !same.is_none_or(follows_spec) {
+        return;
+    }
+
+    annotate(template.metadata(), names::DNS_BASELINE, baseline);
+    if is_closed(cluster, role) {
+        // Insert right after the sub-command, so that `spec.extraArgs` take precedence.
+        let args = template.agent().args.get_or_insert_default();
+        args.insert(1, LOOPBACK_ARGUMENT.to_owned());
+    }
+}
+
+fn is_requested(cluster: &ConsulCluster) -> bool {
+    cluster.spec.dns_service().is_some()
+}
+
+fn is_closed(cluster: &ConsulCluster, role: PodRole) -> bool {
+    let config = Value::Object(role_file(&cluster.spec, role.mode()));
+    let own_address = field(&config, "addresses").and_then(|block| field(block, "dns"));
+    !is_requested(cluster) && own_address.is_none()
+}
+
+fn baseline(cluster: &ConsulCluster) -> bool {
+    recorded(&cluster.metadata).unwrap_or_else(|| is_requested(cluster))
+}
+
+fn follows_spec(template: &PodTemplateSpec) -> bool {
+    template.metadata.as_ref().and_then(recorded).is_some()
+}
+
+fn recorded(metadata: &ObjectMeta) -> Option<bool> {
+    let annotations = metadata.annotations.as_ref()?;
+    annotations.get(names::DNS_BASELINE)?.parse().ok()
+}
