@@ -60,12 +60,26 @@ async fn changing_the_service_type_removes_the_fields_of_the_old_type() {
     let spec = closed["spec"].as_object().unwrap();
     let mut fields: Vec<_> = spec.keys().collect();
     fields.sort();
+    fields.retain(|field| !field.starts_with("sessionAffinity"));
     assert_eq!(fields, ["clusterIP", "ports", "selector", "type"]);
     assert_eq!(spec["type"], "ClusterIP");
     assert_eq!(spec["clusterIP"], address, "the cluster IP must not change");
     assert!(spec["ports"][0]["nodePort"].is_null());
     assert_eq!(closed["metadata"]["annotations"], json!({"cloud/b": "2"}));
     assert!(closed["metadata"]["labels"]["team"].is_null());
+}
+
+#[tokio::test]
+async fn a_client_stays_with_one_server_unless_the_service_is_a_load_balancer() {
+    let platform = settled(three()).await;
+    let operator = platform.operator();
+    let affinity = || service(&platform, PLACE.1)["spec"]["sessionAffinity"].clone();
+    assert_eq!(affinity(), "ClientIP");
+
+    for (kind, expected) in [("LoadBalancer", Value::Null), ("NodePort", json!("ClientIP"))] {
+        change(&platform, &operator, "service", json!({"type": kind})).await;
+        assert_eq!(affinity(), expected, "{kind}");
+    }
 }
 
 #[tokio::test]

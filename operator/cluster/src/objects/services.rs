@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{names, own_name};
-use operator_api::crd::{ConsulCluster, Dns, ServiceOptions};
+use operator_api::crd::{ConsulCluster, Dns, ServiceOptions, ServiceType};
 use operator_api::k8s::types::{IntOrString, ObjectMeta, Service, ServicePort, ServiceSpec};
 use operator_api::k8s::{non_empty, variant};
 use operator_api::typed;
@@ -11,6 +11,9 @@ use operator_plan::security;
 
 /// DNS port of every agent.
 pub(super) const DNS_PORT: u16 = 8600;
+
+/// How long a client without new connections stays with its server. This is the maximum that Kubernetes allows.
+const AFFINITY_SECONDS: i32 = 86_400;
 
 /// All Services, except for those of `spec.externalAccess`.
 pub(crate) fn services(cluster: &ConsulCluster) -> Vec<Service> {
@@ -94,8 +97,17 @@ fn headless(cluster: &ConsulCluster) -> Service {
 /// The Service for applications. It routes to ready servers.
 fn api_service(cluster: &ConsulCluster) -> Service {
     let name = own_name(cluster);
-    let spec = typed! { ServiceSpec { selector: serving(name), ports: api_ports(cluster) } };
+    let mut spec = typed! { ServiceSpec { selector: serving(name), ports: api_ports(cluster) } };
     let options = cluster.spec.service.clone().unwrap_or_default();
+
+    // Only the agent that took a registration accepts its updates, so a client must stay with one server. Some clouds, such as
+    // AWS, refuse to create a load balancer for a Service with this affinity.
+    if options.service_type != ServiceType::LoadBalancer {
+        spec.session_affinity = Some("ClientIP".to_owned());
+        spec.session_affinity_config = Some(typed! { SessionAffinityConfig {
+            client_ip: ClientIPConfig { timeout_seconds: AFFINITY_SECONDS },
+        }});
+    }
     service_with(cluster.child_metadata(name), spec, &options)
 }
 
