@@ -10,6 +10,10 @@ metadata:
     {{- include "operator.labels" . | nindent 4 }}
 rules:
   {{- include "operator.rules" . | nindent 2 }}
+  # Only this namespace. When it is deleted, the operator removes its finalizers before it loses this Role.
+  - apiGroups: [""]
+    resources: [namespaces]
+    verbs: [watch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

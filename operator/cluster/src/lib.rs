@@ -213,6 +213,7 @@ impl Worker {
                 agents,
                 image: options.image,
                 watches_all_namespaces: options.namespace.is_none(),
+                terminating_namespace: Default::default(),
                 leads: options.leads,
                 clock: Box::new(Timestamp::now),
             }),

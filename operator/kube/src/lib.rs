@@ -19,6 +19,7 @@ use std::sync::Arc;
 
 use k8s_openapi::jiff::Timestamp;
 use kube::Client;
+use parking_lot::Mutex;
 
 use agents::Agents;
 use operator_api::names;
@@ -46,6 +47,8 @@ pub struct Shared {
     pub image: Option<String>,
     /// False if the operator is limited to one namespace.
     pub watches_all_namespaces: bool,
+    /// The operator's own or only namespace, while it is being deleted. Its resources get no finalizers.
+    pub terminating_namespace: Mutex<Option<String>>,
     /// Whether this operator is still the leader. Checked before every write.
     pub leads: Arc<dyn Fn() -> bool + Send + Sync>,
     /// The current time.

@@ -172,9 +172,12 @@ pub fn cluster_role(proxy: bool) -> ClusterRole {
 
 /// The rules for one namespace.
 pub fn role(namespace: &str, proxy: bool) -> Role {
+    let mut rules = namespaced_rules(proxy);
+    // In a Role, this covers only the Role's own namespace. The operator removes its finalizers when that is deleted.
+    rules.push(rule("", &["namespaces"], &["watch"]));
     Role {
         metadata: metadata(NAME, Some(namespace)),
-        rules: Some(namespaced_rules(proxy)),
+        rules: Some(rules),
     }
 }
 

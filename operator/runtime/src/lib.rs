@@ -2,6 +2,7 @@
 
 mod events;
 pub mod metrics;
+pub mod namespace_deletion;
 pub mod removal;
 pub mod requeue;
 pub mod runner;

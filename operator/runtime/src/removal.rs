@@ -56,7 +56,8 @@ pub fn has_finalizer(object: &impl Resource, finalizer: &str) -> bool {
     object.finalizers().iter().any(|name| name == finalizer)
 }
 
-/// Adds or removes a finalizer, unless the resource has changed since it was read.
+/// Adds or removes a finalizer, unless the resource has changed since it was read. No finalizer is added in
+/// [`Shared::terminating_namespace`].
 pub async fn set_finalizer<K: Resource + Clone + DeserializeOwned + std::fmt::Debug>(
     shared: &Shared,
     api: &Api<K>,
@@ -64,6 +65,8 @@ pub async fn set_finalizer<K: Resource + Clone + DeserializeOwned + std::fmt::De
     finalizer: &str,
     is_wanted: bool,
 ) -> Result<(), Error> {
+    let terminating = shared.terminating_namespace.lock().clone();
+    let is_wanted = is_wanted && (terminating.is_none() || terminating != object.namespace());
     if has_finalizer(object, finalizer) == is_wanted {
         return Ok(());
     }

@@ -16,7 +16,7 @@ use kube::client::Body;
 use serde_json::{Value, json};
 
 use super::api::{ok, parameter, refuse};
-use super::{FakeKube, Objects};
+use super::{FakeKube, Objects, PLACE};
 
 type Chunk = Result<Frame<Bytes>, Error>;
 
@@ -81,7 +81,7 @@ impl Watched {
                 watched.server().serve(&parts, &body)
             }
         });
-        Client::new(service, "default")
+        Client::new(service, PLACE.0)
     }
 }
 
@@ -180,6 +180,14 @@ impl Server {
         let (status, text) = match self.fault.filter(|(_, prefix)| plural.starts_with(prefix)) {
             Some((Break::Outage, _)) => return Err(ErrorKind::ConnectionRefused.into()),
             Some((Break::Refused(status), _)) if is_watch || is_list => refuse(status, "refused"),
+            _ if path.starts_with("/api/v1/watch/namespaces/") => {
+                // Without a resource version, a watch begins with the current object.
+                if let Some(object) = self.platform.world().get("namespaces", plural) {
+                    send(&sender, &json!({"type": "ADDED", "object": object}));
+                }
+                self.open.push(("namespaces".to_owned(), sender));
+                return Ok(response);
+            }
             _ if is_watch => {
                 let from = parameter(query, "resourceVersion").unwrap();
                 self.watch(plural, from.parse().unwrap(), sender);

@@ -14,8 +14,8 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::common_metadata::{assert_team_of, set_team};
-use crate::fake_kube::FakeKube;
 use crate::fake_kube::watches::{Break, Watched};
+use crate::fake_kube::{FakeKube, PLACE};
 use crate::image_check::settled;
 use crate::security::unprotected;
 use crate::simulator::{Random, number};
@@ -70,7 +70,7 @@ impl Scene {
 
     async fn with_sync(platform: FakeKube, catalog_sync: Policy) -> Self {
         let options = Options {
-            namespace: None,
+            namespace: catalog_sync.watched_namespace.clone(),
             image: Some("agent:1".into()),
             reach: Reach::Proxy,
             identity: "test".into(),
@@ -318,5 +318,74 @@ async fn the_objects_of_the_catalog_sync_have_the_common_metadata() {
         scene.make(Change::Touch("consulclusters", "demo"));
         sleep(RECOVERY).await;
         assert_team_of(platform, "consulcatalogsyncs", "demo", team);
+    }
+}
+
+/// Kubernetes deletes the operator's pod or RoleBinding five seconds after their namespace.
+#[tokio::test(start_paused = true)]
+async fn finalizers_are_removed_before_the_operator_loses_its_namespace() {
+    const FOREIGN: &str = "example.com/other";
+    let resources = [
+        ("consulconfigentries", "new"),
+        ("consulcatalogsyncs", "demo"),
+    ];
+
+    for watched_namespace in [None, Some(PLACE.0.to_owned())] {
+        let platform = formed().await;
+        platform.world().change("catalogSync", json!({"toKubernetes": {}}));
+        let entry = json!({
+            "apiVersion": "consulcluster.dev/v1alpha1",
+            "kind": "ConsulConfigEntry",
+            "metadata": {"name": "new", "finalizers": [FOREIGN]},
+            "spec": {"cluster": "demo", "kind": "service-defaults", "name": "web", "entry": {"Protocol": "http"}},
+        });
+        platform.world().store("consulconfigentries", "new", entry);
+        crate::security::rest(&platform).await;
+        let policy = Policy {
+            is_enabled: true,
+            watched_namespace,
+            ..Policy::default()
+        };
+        let scene = Scene::with_sync(platform, policy).await;
+        let finalizers = || {
+            let world = scene.platform.world();
+            resources.map(|(plural, name)| world.get(plural, name).unwrap()["metadata"]["finalizers"].clone())
+        };
+        let with_own = [
+            json!([FOREIGN, "consulcluster.dev/consul-object"]),
+            json!(["consulcluster.dev/catalog-sync"]),
+        ];
+        assert_eq!(finalizers(), with_own);
+
+        let store_namespace = |metadata| {
+            let namespace = json!({"metadata": metadata});
+            scene.platform.world().store("namespaces", PLACE.0, namespace);
+            scene.api.server().publish();
+        };
+        store_namespace(json!({"name": PLACE.0, "deletionTimestamp": "2026-11-23T12:00:00Z"}));
+        for _ in 0..20 {
+            sleep(Duration::from_millis(210)).await;
+            assert_eq!(finalizers(), [json!([FOREIGN]), json!([])]);
+        }
+
+        // A namespace of the same name is created again.
+        store_namespace(json!({"name": PLACE.0}));
+        sleep(Duration::from_secs(90)).await;
+        assert_eq!(finalizers()[0], with_own[0]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_operator_for_one_namespace_reports_that_it_copies_no_ca_bundle() {
+    for watched_namespace in [None, Some(PLACE.0.to_owned())] {
+        let is_limited = watched_namespace.is_some();
+        let platform = settled(json!({"servers": 1, "tls": {"caBundle": {}}})).await;
+        let policy = Policy {
+            watched_namespace,
+            ..Policy::default()
+        };
+        let scene = Scene::with_sync(platform, policy).await;
+        let message = scene.platform.world().condition("Reconciling");
+        assert_eq!(message.contains("watchNamespace"), is_limited, "{message}");
     }
 }
