@@ -23,6 +23,7 @@ imagePullSecrets: []
 replicas: 1
 
 # Namespace to watch, which must exist; the operator then only gets a Role in it. Default: all namespaces, with a ClusterRole.
+# With a Role, the operator cannot copy the ConfigMap of spec.tls.caBundle to other namespaces.
 watchNamespace: ""
 
 # With watchNamespace, also let the operator read nodes and PersistentVolumes, with a ClusterRole. It needs that for
@@ -88,8 +89,8 @@ metrics:
     # Secret with the ACL token for Prometheus: name, and key (default: token). The token needs
     # `agent_prefix "" { policy = "read" }`. The Secret must be in the namespace of this release.
     tokenSecret: {}
-    # ConfigMap in the namespace of this release whose ca.crt verifies the agents, such as NAME-ca-bundle. Without it,
-    # Prometheus sends the token without verifying certificates.
+    # ConfigMap in the namespace of this release whose ca.crt verifies the agents, such as NAME-ca-bundle.
+    # Required with tokenSecret, so that only verified agents get the token.
     caConfigMap: ""
   # Alert rules.
   rules:

@@ -63,6 +63,10 @@ fn invalid_values_are_rejected() {
         ("serviceAccount.create=false", "serviceAccount.name"),
         ("metrics.interval=often", "interval"),
         ("openshift.enabled=perhaps", "openshift"),
+        (
+            "metrics.podMonitor.enabled=true,metrics.podMonitor.tokenSecret.name=token",
+            "metrics.podMonitor.caConfigMap",
+        ),
     ] {
         let message = helm(&["template", "x", CHART, "--set", values]).expect_err(values);
         assert!(message.contains(field), "{values}: {message}");
@@ -407,7 +411,10 @@ pub(crate) fn install_manifest(namespace: &str) -> String {
 #[test]
 fn the_pod_monitor_verifies_the_agents_with_a_ca() {
     let text =
-        template("metrics.podMonitor.enabled=true,metrics.podMonitor.caConfigMap=c-ca-bundle");
+        template("metrics.podMonitor.enabled=true,metrics.podMonitor.caConfigMap=c-ca-bundle,metrics.podMonitor.tokenSecret.name=token");
+    let (http, https) = text.split_once("scheme: https").expect("an endpoint with TLS");
+    assert!(!http.contains("authorization:\n        credentials:"));
+    assert!(https.contains("authorization:\n        credentials:"));
     assert!(text.contains(r#"configMap: {name: "c-ca-bundle", key: ca.crt}"#));
     assert!(!text.contains("insecureSkipVerify"));
 }

@@ -24,6 +24,9 @@ spec:
 ---
 {{- end }}
 {{- if .podMonitor.enabled }}
+{{- if and .podMonitor.tokenSecret (not .podMonitor.caConfigMap) }}
+{{- fail "metrics.podMonitor.tokenSecret needs metrics.podMonitor.caConfigMap, because any pod with the agents' labels could otherwise collect the token: name a ConfigMap in this release's namespace whose ca.crt is the cluster's CA, such as NAME-ca-bundle (docs/kubernetes/monitoring.md)" }}
+{{- end }}
 # The agents' metrics. They need telemetry.prometheus_retention_time in the cluster's spec.config.
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
