@@ -15,4 +15,7 @@ spec:
       requests: {cpu: 50m, memory: 64Mi}
     hostPorts: true
     hostPath: /var/lib/consulcluster
+  tls:
+    # Applications mount the ConfigMap node-agents-ca-bundle.
+    caBundle: {}
   dns: {}

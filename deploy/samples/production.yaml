@@ -6,20 +6,22 @@ metadata:
   name: production
 spec:
   servers: 3
+  # Set this to true on OpenShift.
+  openshift: false
   clientDaemonSet: true
   networkPolicy: true
   deletionProtection: true
   recovery:
-    # The new pod needs a further node, such as one that an autoscaler adds.
+    # The new pod needs a further node, such as one that an autoscaler adds. An operator with watchNamespace also needs readNodes.
     replaceLostServerAfterSeconds: 600
   commonMetadata:
     labels: {example.com/cost-center: platform}
   tls:
-    # Namespaces with the label ca.consulcluster.dev/production=consul get the ConfigMap production-ca-bundle.
+    # Namespaces with the label ca.consulcluster.dev/production=consul get the ConfigMap production-ca-bundle,
+    # unless the operator has watchNamespace.
     caBundle: {propagationSeconds: 300}
   config:
     telemetry: {prometheus_retention_time: 60s}
-  podSecurityContext: {runAsUser: 10001, runAsGroup: 10001}
   dnsConfig:
     options: [{name: timeout, value: "2"}]
   resources:

@@ -410,9 +410,12 @@ pub(crate) fn install_manifest(namespace: &str) -> String {
 
 #[test]
 fn the_pod_monitor_verifies_the_agents_with_a_ca() {
-    let text =
-        template("metrics.podMonitor.enabled=true,metrics.podMonitor.caConfigMap=c-ca-bundle,metrics.podMonitor.tokenSecret.name=token");
-    let (http, https) = text.split_once("scheme: https").expect("an endpoint with TLS");
+    let text = template(
+        "metrics.podMonitor.enabled=true,metrics.podMonitor.caConfigMap=c-ca-bundle,metrics.podMonitor.tokenSecret.name=token",
+    );
+    let (http, https) = text
+        .split_once("scheme: https")
+        .expect("an endpoint with TLS");
     assert!(!http.contains("authorization:\n        credentials:"));
     assert!(https.contains("authorization:\n        credentials:"));
     assert!(text.contains(r#"configMap: {name: "c-ca-bundle", key: ca.crt}"#));

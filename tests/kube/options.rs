@@ -170,12 +170,10 @@ fn services_policies_and_sidecars_match_the_spec() {
     spec["networkPolicy"] = json!(false);
     env.apply("c", spec.clone());
     let wait_deleted = |path: &str| {
-        wait_for(&format!("{path} is deleted"), || {
-            match env.kube.get(path) {
-                Ok(_) => Err("it still exists".to_owned()),
-                Err(error) if error.status == 404 => Ok(()),
-                Err(error) => Err(error.to_string()),
-            }
+        wait_for(&format!("{path} is deleted"), || match env.kube.get(path) {
+            Ok(_) => Err("it still exists".to_owned()),
+            Err(error) if error.status == 404 => Ok(()),
+            Err(error) => Err(error.to_string()),
         });
     };
     wait_deleted(&policy);

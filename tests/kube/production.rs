@@ -67,17 +67,56 @@ spec:
     });
 }
 
-/// Needs three nodes.
+/// The chart values with which the checklist limits the operator, apart from the namespace, which the test chooses.
+fn checklist_values() -> String {
+    let page = std::fs::read_to_string(source_path("docs/operate/production.md")).expect("a page");
+    let (_, rest) = page
+        .split_once("`--set watchNamespace=consul,")
+        .expect("values");
+    rest.split_once('`').expect("their end").0.to_owned()
+}
+
+fn chart_arguments(values: &str) -> Vec<String> {
+    let values = format!("{values},deletionProtection.create=true,crds.keep=false");
+    vec!["--set".to_owned(), values]
+}
+
+/// Waits until the status names exactly these chart values as remedies.
+fn wait_remedies(env: &TestEnv, expected: &[&str]) {
+    wait_for(&format!("the status names {expected:?}"), || {
+        let cluster = env.get(NAME).map_err(|e| e.to_string())?;
+        let conditions = cluster["status"]["conditions"].to_string();
+        let mut named = vec!["watchNamespace", "readNodes"];
+        named.retain(|value| conditions.contains(value));
+        (named == expected).then_some(()).ok_or(conditions)
+    });
+}
+
+/// OpenShift refuses a pod that chooses its user, and the Secret `NAME-security` holds the management token.
+#[test]
+fn samples_choose_no_user_and_give_no_application_the_management_token() {
+    let samples = std::fs::read_dir(source_path("deploy/samples")).expect("samples");
+    let mut texts: Vec<_> = samples
+        .map(|sample| std::fs::read_to_string(sample.expect("readable").path()).expect("text"))
+        .collect();
+    texts.push(block(
+        "docs/kubernetes/client-agents.md",
+        "Use the agent of the node",
+    ));
+    for text in texts {
+        assert!(
+            !text.contains("runAsUser") && !text.contains("-security"),
+            "{text}"
+        );
+    }
+}
+
+/// Installs the operator in both ways of the production checklist. Needs three nodes.
 #[test]
 #[ignore = "make test-all"]
 fn the_production_sample_serves_another_namespace_under_admission_policies() {
     let options = Options {
-        helm: [
-            "--set",
-            "watchNamespace=,deletionProtection.create=true,crds.keep=false",
-        ]
-        .map(str::to_owned)
-        .to_vec(),
+        helm: chart_arguments(&checklist_values()),
         exclusive: true,
         ..Default::default()
     };
@@ -121,6 +160,10 @@ fn the_production_sample_serves_another_namespace_under_admission_policies() {
                 "bucket: backups",
                 &format!("bucket: backups\n      endpoint: http://{endpoint}"),
             )
+            .replace(
+                "  dnsConfig:",
+                "  podSecurityContext: {runAsUser: 10001, runAsGroup: 10001}\n  dnsConfig:",
+            )
             .replace("0 3 * * *", "* * * * *")
             .replace("propagationSeconds: 300", "propagationSeconds: 10")
     };
@@ -138,6 +181,11 @@ fn the_production_sample_serves_another_namespace_under_admission_policies() {
         )
     };
     let before = agents("");
+
+    // As the checklist says, only the copies of the CA need an operator for all namespaces.
+    wait_remedies(&env, &["watchNamespace"]);
+    env.helm("upgrade", &chart_arguments("watchNamespace="));
+    wait_remedies(&env, &[]);
 
     let follow = |heading| {
         run(
@@ -255,6 +303,15 @@ fn deletion_protection_blocks_deleting_the_cluster_but_not_its_namespace() {
         env.apply(name, json!({"paused": true, "deletionProtection": true}));
     }
     wait_reason(&env, Resource::CLUSTERS, "c", "NotEnforced");
+    // The namespace also holds the operator and its RoleBinding, which Kubernetes deletes without waiting for this finalizer.
+    apply(
+        &env,
+        "apiVersion: consulcluster.dev/v1alpha1
+kind: ConsulACLPolicy
+metadata: {name: p, finalizers: [consulcluster.dev/consul-object]}
+spec: {cluster: d, rules: 'operator = \"read\"'}
+",
+    );
 
     run(
         &env,
@@ -281,7 +338,8 @@ fn deletion_protection_blocks_deleting_the_cluster_but_not_its_namespace() {
     );
     run(
         &env,
-        "kubectl wait consulcluster/d --for=delete --timeout=10m",
+        "kubectl wait consulcluster/d --for=delete --timeout=10m
+         kubectl wait consulaclpolicy/p --for=delete --timeout=10m",
     );
 }
 

@@ -113,6 +113,11 @@ async fn recreated_stateful_set_keeps_the_pods_after_a_change_of_dns() {
     platform.world().remove("statefulsets", "demo-server");
     platform.world().edit("pods", "demo-server-0")["metadata"]["ownerReferences"] = json!([]);
     settle(&platform).await;
-    assert!(platform.world().get("statefulsets", "demo-server").is_some());
+    assert!(
+        platform
+            .world()
+            .get("statefulsets", "demo-server")
+            .is_some()
+    );
     assert_eq!(pods(&platform), before);
 }

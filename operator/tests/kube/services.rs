@@ -76,7 +76,10 @@ async fn a_client_stays_with_one_server_unless_the_service_is_a_load_balancer() 
     let affinity = || service(&platform, PLACE.1)["spec"]["sessionAffinity"].clone();
     assert_eq!(affinity(), "ClientIP");
 
-    for (kind, expected) in [("LoadBalancer", Value::Null), ("NodePort", json!("ClientIP"))] {
+    for (kind, expected) in [
+        ("LoadBalancer", Value::Null),
+        ("NodePort", json!("ClientIP")),
+    ] {
         change(&platform, &operator, "service", json!({"type": kind})).await;
         assert_eq!(affinity(), expected, "{kind}");
     }

@@ -332,7 +332,9 @@ async fn finalizers_are_removed_before_the_operator_loses_its_namespace() {
 
     for watched_namespace in [None, Some(PLACE.0.to_owned())] {
         let platform = formed().await;
-        platform.world().change("catalogSync", json!({"toKubernetes": {}}));
+        platform
+            .world()
+            .change("catalogSync", json!({"toKubernetes": {}}));
         let entry = json!({
             "apiVersion": "consulcluster.dev/v1alpha1",
             "kind": "ConsulConfigEntry",
@@ -349,7 +351,9 @@ async fn finalizers_are_removed_before_the_operator_loses_its_namespace() {
         let scene = Scene::with_sync(platform, policy).await;
         let finalizers = || {
             let world = scene.platform.world();
-            resources.map(|(plural, name)| world.get(plural, name).unwrap()["metadata"]["finalizers"].clone())
+            resources.map(|(plural, name)| {
+                world.get(plural, name).unwrap()["metadata"]["finalizers"].clone()
+            })
         };
         let with_own = [
             json!([FOREIGN, "consulcluster.dev/consul-object"]),
@@ -359,7 +363,10 @@ async fn finalizers_are_removed_before_the_operator_loses_its_namespace() {
 
         let store_namespace = |metadata| {
             let namespace = json!({"metadata": metadata});
-            scene.platform.world().store("namespaces", PLACE.0, namespace);
+            scene
+                .platform
+                .world()
+                .store("namespaces", PLACE.0, namespace);
             scene.api.server().publish();
         };
         store_namespace(json!({"name": PLACE.0, "deletionTimestamp": "2026-11-23T12:00:00Z"}));
