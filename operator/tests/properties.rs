@@ -591,6 +591,7 @@ fn observed() -> impl Strategy<Value = Observed> {
             expired: Vec::new(),
             deleted_claims: Default::default(),
             lost_nodes: Default::default(),
+            placement: Default::default(),
             foreign_volumes: None,
             unsupported_object: None,
             safety_snapshot: None,

@@ -98,7 +98,12 @@ fn jobs_have_the_settings_of_the_spec_and_complete_beside_an_injected_sidecar() 
         env.make(resource, kind, "now", &spec);
         env.wait_phase_of(resource, "now", "Completed");
         let pod = pods.try_iter().last().expect("the pod has the label");
-        assert_eq!(pod["metadata"]["annotations"], jobs["annotations"]);
+        let mut annotations = jobs["annotations"].clone();
+        if kind == "ConsulRestore" {
+            annotations["karpenter.sh/do-not-disrupt"] = json!("true");
+            annotations["cluster-autoscaler.kubernetes.io/safe-to-evict"] = json!("false");
+        }
+        assert_eq!(pod["metadata"]["annotations"], annotations);
         let agent = &pod["spec"]["containers"][0];
         assert_eq!(agent["resources"], jobs["resources"]);
         let variables = agent["env"].as_array().expect("a list");

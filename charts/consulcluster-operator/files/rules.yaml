@@ -38,6 +38,20 @@ groups:
         annotations:
           summary: 'ConsulCluster {{ $labels.namespace }}/{{ $labels.cluster }} has {{ $value }} caught-up voters, fewer than spec.servers'
           description: Its failure tolerance is reduced.
+      - alert: ConsulClusterQuorumOnOneNode
+        expr: operator_cluster_quorum_on_one_node == 1 unless on (namespace, cluster) operator_cluster_hibernated == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: 'One node holds a majority of the servers of {{ $labels.namespace }}/{{ $labels.cluster }}'
+          description: The quorum is lost if that node fails. The condition Spread names it, and `kubectl consulcluster spread` moves the servers.
+      - alert: ConsulClusterQuorumInOneZone
+        expr: operator_cluster_quorum_in_one_zone == 1 unless on (namespace, cluster) operator_cluster_hibernated == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: 'One zone holds a majority of the servers of {{ $labels.namespace }}/{{ $labels.cluster }}'
+          description: The quorum is lost if that zone fails. With nodes in three zones, `kubectl consulcluster spread --zones` moves the servers.
       - alert: ConsulClusterForeignServer
         expr: operator_cluster_foreign_servers > 0
         for: 1m

@@ -10,10 +10,12 @@ pub const MANAGER: &str = "consul-operator";
 pub const CLUSTER: &str = "consulcluster.dev/cluster";
 /// Label: UID of the ConsulCluster. A later resource can have the same name.
 pub const CLUSTER_UID: &str = "consulcluster.dev/cluster-uid";
-/// Label: `server`, `client`, `client-agent`, `image-check` or `data-copy`.
+/// Label: `server`, `client`, `client-agent`, `image-check`, `node-check`, `spread` or `data-copy`.
 pub const ROLE: &str = "consulcluster.dev/role";
 /// Role of the Jobs that check another image, and of their pods.
 pub const IMAGE_CHECK: &str = "image-check";
+/// Role of the Job that looks for a node for a lost server, and of its pod.
+pub const NODE_CHECK: &str = "node-check";
 /// Role of the Job that copies the data of another cluster, and of its pods.
 pub const DATA_COPY: &str = "data-copy";
 /// Label of server pods that receive client traffic. Pods with `-bootstrap` do not have it.
@@ -205,6 +207,12 @@ pub fn claim(cluster: &str, number: usize) -> String {
 pub fn image_check(cluster: &str, hash: &str) -> String {
     let start: String = cluster.chars().take(45).collect();
     format!("{}-image-{hash}", start.trim_end_matches('-'))
+}
+
+/// Name of the Job that looks for a node for a server. It is also a label value, with at most 63 characters.
+pub fn node_check(cluster: &str, hash: &str) -> String {
+    let start: String = cluster.chars().take(45).collect();
+    format!("{}-node-{hash}", start.trim_end_matches('-'))
 }
 
 /// Name of the Job that copies the data of another cluster. It contains a part of the UID, because a

@@ -126,6 +126,10 @@ pub fn job(request: &JobRequest<'_>) -> Box<Manifest<Job>> {
     let common = &request.cluster.spec.common_metadata;
     let mut template = template(request, labels.clone());
     common_metadata::add(template.metadata(), common);
+    if what == "restore" {
+        // An interrupted restore leaves its outcome unknown.
+        operator_plan::autoscalers::protect(template.metadata());
+    }
     let mut job = template.map(|template| {
         typed! { Job {
             metadata: ObjectMeta {

@@ -12,6 +12,9 @@ use serde_json::json;
 use super::names;
 use super::snapshot::KubeObjects;
 use operator_api::crd::ConsulCluster;
+use operator_api::k8s::types::TopologySpreadConstraint;
+use operator_api::typed;
+use operator_plan::placement::ZONE_LABEL;
 
 /// Value of [`names::DEFAULTS`].
 pub(super) const RELEASE: &str = "0.4.0";
@@ -52,14 +55,17 @@ pub(super) fn fill_in(cluster: &mut ConsulCluster, objects: &KubeObjects) {
     let affinity = spec.affinity.as_ref();
     let has_own = affinity.is_some_and(|affinity| affinity.pod_anti_affinity.is_some());
     if spec.topology_spread_constraints.is_empty() && !has_own {
-        // Zone spread is only a preference: a volume binds its server to a zone, and a Kubernetes cluster may have no zones.
-        let zones = json!({
-            "maxSkew": 1,
-            "topologyKey": "topology.kubernetes.io/zone",
-            "whenUnsatisfiable": "ScheduleAnyway",
-            "labelSelector": {"matchLabels": names::pods(&name, "server")},
-        });
-        let constraint = serde_json::from_value(zones).ok();
-        spec.topology_spread_constraints.extend(constraint);
+        spec.topology_spread_constraints.push(zone_spread(&name));
     }
+}
+
+/// Spreads the servers over zones. It is only a preference: a volume binds its server to a zone, and a Kubernetes cluster may have
+/// no zones.
+pub(super) fn zone_spread(cluster: &str) -> TopologySpreadConstraint {
+    typed! { TopologySpreadConstraint {
+        max_skew: 1,
+        topology_key: ZONE_LABEL,
+        when_unsatisfiable: "ScheduleAnyway",
+        label_selector: LabelSelector { match_labels: names::pods(cluster, "server") },
+    }}
 }

@@ -14,6 +14,7 @@ mod network_policy;
 mod pod_template;
 mod revision;
 mod role_settings;
+mod scheduling;
 mod secrets;
 mod services;
 mod support;

@@ -10,6 +10,7 @@ mod job_result;
 pub(super) mod lost_nodes;
 pub(super) mod pod_events;
 mod release;
+pub(super) mod placement;
 mod rollout;
 pub(super) mod safety_snapshot;
 mod security;
@@ -133,6 +134,7 @@ pub(crate) fn observe(snapshot: &Snapshot) -> Result<Observation, Error> {
     };
 
     let addresses = external_access::addresses(snapshot, &desired, &facts.balancers);
+    let placement = placement::observe(snapshot, &desired);
     let mut observed = Observed {
         now: snapshot.now,
         bootstrap: bootstrap_state(cluster),
@@ -155,7 +157,8 @@ pub(crate) fn observe(snapshot: &Snapshot) -> Result<Observation, Error> {
             Vec::new()
         },
         deleted_claims: deleted_claims(snapshot, &desired),
-        lost_nodes: lost_nodes::observe(snapshot, &desired),
+        lost_nodes: lost_nodes::observe(snapshot, &desired, &placement),
+        placement,
         federation: federation::observe(snapshot),
         rollout: RolloutInput {
             workloads,
@@ -243,6 +246,7 @@ fn servers(
             if let Some(pod) = pod {
                 resize::observe(running, pod, &desired.revision, &facts.resizable, *now);
                 lost_nodes::explain_refusal(snapshot, pod, running);
+                lost_nodes::explain_zone(snapshot, number, running);
             }
             if !running.start_problem.is_empty()
                 && let Some(why) = objects.claim_refusals.get(&names::claim(own, number))

@@ -13,6 +13,7 @@ mod claims;
 mod config_files;
 mod gate;
 mod node_agents;
+mod placement;
 mod resize;
 mod secrets;
 mod services;
@@ -100,6 +101,7 @@ pub(crate) fn plan(
     let mut optional = ca_bundle::tasks(context);
     optional.extend(relabel_tasks);
     optional.extend(restore_task);
+    optional.extend(placement::protect_only_server(context));
 
     let plan = Plan {
         owner: snapshot.owner(),
@@ -140,6 +142,7 @@ fn wanted_objects(context: &Context<'_>, draft: &mut Draft) -> Vec<Vec<Task>> {
         templates::tasks(context, draft),
         check_jobs::delete_unneeded(context),
         data_copy::stop_unwanted(context),
+        placement::tasks(context),
         claims::annotate(context),
         claims::unusable(context),
         node_agents::refused_pods(context),

@@ -23,6 +23,7 @@ use kube::{Api, Client, ResourceExt as _};
 
 use super::agents::Agents;
 use super::objects::{Kind, dns_port, replica_count};
+use super::observe::placement::is_node_check;
 use super::observe::{self, data_copy, foreign_volumes, pod_events};
 use super::plan::Needs;
 use super::report::Recall;
@@ -212,10 +213,11 @@ impl Reader<'_> {
     async fn objects(&self) -> Result<KubeObjects, Error> {
         let all = ListParams::default().labels(&names::selector(self.name));
         let agents = format!(
-            "{},{} in (server,client,{},{})",
+            "{},{} in (server,client,{},{},{})",
             names::selector(self.name),
             names::ROLE,
             names::IMAGE_CHECK,
+            names::NODE_CHECK,
             names::DATA_COPY
         );
         let agents = ListParams::default().labels(&agents);
@@ -240,6 +242,7 @@ impl Reader<'_> {
 
         let pods = pods.items.into_iter();
         let (checks, pods): (Vec<Pod>, Vec<Pod>) = pods.partition(is_check);
+        let (node_checks, pods): (Vec<Pod>, Vec<Pod>) = pods.into_iter().partition(is_node_check);
         let (copies, pods) = pods.into_iter().partition(data_copy::is_copy);
         let mut claims = claims.items;
         claims.retain(|claim: &PersistentVolumeClaim| {
@@ -252,6 +255,7 @@ impl Reader<'_> {
         let mut found = KubeObjects {
             pods,
             checks,
+            node_checks,
             copies,
             claims,
             config_changed: self.config_changed(&config_maps),

@@ -85,6 +85,8 @@ pub(super) struct KubeObjects {
     pub client_agents: Vec<Pod>,
     /// Pods of a rollout's checks.
     pub checks: Vec<Pod>,
+    /// Pods that look for a node for a lost server.
+    pub node_checks: Vec<Pod>,
     /// Jobs of a rollout's checks.
     pub check_jobs: CheckJobs,
     /// The last log lines of crashed containers that have no termination message, by pod name.

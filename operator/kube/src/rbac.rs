@@ -97,7 +97,7 @@ pub fn rules() -> Vec<PolicyRule> {
         rule("apps", &["statefulsets", "daemonsets"], &MANAGE),
         // Needed to set `currentRevision`, the revision of a pod that is recreated before its turn in a rollout.
         rule("apps", &["statefulsets/status"], &["patch"]),
-        // `patch` is needed to relabel a server after an in-place resize.
+        // `patch` is needed to label and annotate running servers, for example after an in-place resize.
         rule("", &["pods"], &with(&["patch", "delete"])),
         rule("", &["pods/log"], &["get"]),
         rule("", &["pods/resize"], &["patch"]),
@@ -160,7 +160,7 @@ pub fn cluster_role(proxy: bool) -> ClusterRole {
     let mut rules = namespaced_rules(proxy);
     // Namespaces request a CA ConfigMap with a label.
     rules.push(rule("", &["namespaces"], &["list", "watch"]));
-    // Needed to check whether a server's node is lost, and whether its volume can move.
+    // Needed for the zones of the servers, and to check whether a server's node is lost and whether its volume can move.
     rules.push(rule("", &["nodes"], &["get", "list"]));
     rules.push(rule("", &["persistentvolumes"], &["get"]));
     ClusterRole {

@@ -111,7 +111,10 @@ impl Findings {
                 self.voters, self.quorum
             );
             if !self.leader.is_empty() {
-                line.push_str(&format!("; failure tolerance {}", self.failure_tolerance));
+                // The agents do not know which servers share a Kubernetes node.
+                let of_nodes = status.failure_tolerance.and_then(|nodes| usize::try_from(nodes).ok());
+                let tolerance = self.failure_tolerance.min(of_nodes.unwrap_or(usize::MAX));
+                line.push_str(&format!("; failure tolerance {tolerance}"));
             }
             let tone = diagnosis::quorum_tone(alive, self.voters, self.quorum);
             lines.push(("quorum", palette.paint(tone, &line)));

@@ -3,11 +3,13 @@
 //! This crate has no client and no clock. Start reading at [`plan::plan`].
 
 pub mod agent_config;
+pub mod autoscalers;
 pub mod common_metadata;
 pub mod events;
 pub mod findings;
 pub mod live_settings;
 pub mod observe;
+pub mod placement;
 pub mod plan;
 pub mod pods;
 pub mod problem;

@@ -17,13 +17,14 @@ use k8s_openapi::jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use crate::placement::Placement;
 use crate::plan::rollout::{Role, Workload};
 pub use addresses::Addresses;
 pub use answers::live_settings;
 pub use answers::{Unreadable, answers, tls_files};
 pub use deleted_claim::DeletedClaim;
 pub use federation::{Datacenter, Federation, Replication};
-pub use lost_node::LostNode;
+pub use lost_node::{LostNode, SpareNode};
 pub use not_ready::NotReady;
 pub(crate) use process::SILENCE_MAX;
 pub use process::{Crash, Exited, Process, Resize, Running, Start};
@@ -88,6 +89,9 @@ pub struct Observed {
     /// The lost nodes of servers, by the server's node name. Only observed if the spec allows to replace such servers.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub lost_nodes: BTreeMap<String, LostNode>,
+    /// The Kubernetes node and zone of each server, by the server's node name.
+    #[serde(skip_serializing_if = "Placement::is_empty")]
+    pub placement: Placement,
     /// The other datacenters. Ignored without `spec.federation`.
     #[serde(skip_serializing_if = "Federation::is_empty")]
     pub federation: Federation,

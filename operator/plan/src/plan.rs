@@ -50,6 +50,7 @@ pub use federation::FEDERATED;
 pub use federation::FederationCheck;
 pub use health::RaisedAlarm;
 use healthy::Healthy;
+pub use lost_server::server_needing_node;
 pub use overdue::{Outcome, Progress, Report};
 pub use refusal::{Refusal, RefusedObjects, STEPS_PER_OBSERVATION_MAX, after_refusal};
 use rollout::{Role, Rollouts, check};

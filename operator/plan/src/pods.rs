@@ -335,7 +335,7 @@ fn apart(cluster: &str) -> PodAntiAffinity {
     let term = typed! { WeightedPodAffinityTerm {
         weight: 100,
         pod_affinity_term: PodAffinityTerm {
-            topology_key: "kubernetes.io/hostname",
+            topology_key: crate::placement::HOSTNAME_LABEL,
             label_selector: LabelSelector { match_labels: names::pods(cluster, "server") },
         },
     }};

@@ -2,6 +2,7 @@
 
 pub mod alarms;
 mod conditions;
+mod placement;
 mod summary;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -69,6 +70,7 @@ pub fn status(
         voters: state
             .unknown_voters()
             .map_or(count(state.voters()), |_| before.voters),
+        failure_tolerance: placement::failure_tolerance(&state).map(count),
         clients: count(members(&state)),
         leader: state.leader.map(|leader| leader.slot.name.clone()),
         // Keep the last known version while no server responds, as during a hibernation.
@@ -138,12 +140,15 @@ fn member(state: &ClusterState<'_>, slot: &Slot) -> Option<MemberStatus> {
     }
     let answers = agent.answers.as_ref();
     let revision = agent.running().map(|running| running.revision.clone());
+    let location = state.observed.placement.0.get(&slot.name);
     Some(MemberStatus {
         name: slot.name.clone(),
         node_id: answers.and_then(|answers| non_empty(&answers.node_id)),
         address: Some(slot.address.clone()),
         pod: None,
         pod_uid: None,
+        node: location.map(|location| location.node.clone()),
+        zone: location.and_then(|location| location.zone.clone()),
         role: role(state, slot),
         last_log_index: agent.raft().map(|raft| index(raft.last_log_index)),
         bootstrap_flag: agent.flagged(),

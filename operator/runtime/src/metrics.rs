@@ -26,7 +26,7 @@ type ClusterValue = fn(&ConsulClusterStatus, i32) -> Option<f64>;
 type ScheduleValue = fn(&ConsulSnapshotScheduleStatus) -> Option<f64>;
 
 /// Name, help text and value of the gauges of a cluster.
-const CLUSTER_GAUGES: [(&str, &str, ClusterValue); 11] = [
+const CLUSTER_GAUGES: [(&str, &str, ClusterValue); 14] = [
     (
         "operator_cluster_ready",
         "Whether the condition Ready is True.",
@@ -70,6 +70,21 @@ const CLUSTER_GAUGES: [(&str, &str, ClusterValue); 11] = [
         "operator_cluster_voters",
         "Number of voters in the Raft configuration.",
         |status, _| Some(status.voters.into()),
+    ),
+    (
+        "operator_cluster_failure_tolerance",
+        "Number of Kubernetes nodes that can fail without a loss of the quorum; 0 without a leader.",
+        |status, _| Some(status.failure_tolerance.unwrap_or(0).into()),
+    ),
+    (
+        "operator_cluster_quorum_on_one_node",
+        "Whether one Kubernetes node holds a majority of several servers (condition Spread).",
+        |status, _| Some(lacks_spread(status, condition::QUORUM_ON_ONE_NODE)),
+    ),
+    (
+        "operator_cluster_quorum_in_one_zone",
+        "Whether one zone, but no node, holds a majority of several servers (condition Spread).",
+        |status, _| Some(lacks_spread(status, condition::QUORUM_IN_ONE_ZONE)),
     ),
     (
         "operator_cluster_foreign_servers",
@@ -267,6 +282,11 @@ fn reason(error: &Error) -> String {
 
 fn holds(status: &ConsulClusterStatus, name: &str) -> f64 {
     condition::is_true(&status.conditions, name).into()
+}
+
+fn lacks_spread(status: &ConsulClusterStatus, reason: &str) -> f64 {
+    let found = status.condition(condition::SPREAD);
+    found.is_some_and(|found| found.reason == reason).into()
 }
 
 fn seconds(time: &Option<k8s_openapi::apimachinery::pkg::apis::meta::v1::Time>) -> f64 {

@@ -274,6 +274,9 @@ async fn an_idle_cluster_gets_one_full_reconcile_in_ten_minutes() {
             "persistentvolumeclaims",
             "configmaps",
             "demo-security",
+            "node-server-0",
+            "node-server-1",
+            "node-server-2",
             "status"
         ]
     );

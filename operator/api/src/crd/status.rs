@@ -32,6 +32,12 @@ pub mod condition {
     pub const WITHIN_QUOTA: &str = "WithinQuota";
     /// No server keeps data on a volume claim that is being deleted. Absent until that first happens.
     pub const CLAIMS_INTACT: &str = "ClaimsIntact";
+    /// No Kubernetes node or zone holds a majority of the servers. Absent with one server. `Ready` does not depend on it.
+    pub const SPREAD: &str = "Spread";
+    /// Reason of [`SPREAD`] if one node holds a majority.
+    pub const QUORUM_ON_ONE_NODE: &str = "QuorumOnOneNode";
+    /// Reason of [`SPREAD`] if one zone holds a majority, but no node does.
+    pub const QUORUM_IN_ONE_ZONE: &str = "QuorumInOneZone";
     /// There is a leader with a quorum, so writes are accepted.
     pub const AVAILABLE: &str = "Available";
     /// All objects were applied. An object that cannot be applied does not block the others.
@@ -160,6 +166,9 @@ pub struct ConsulClusterStatus {
     /// Number of voters in the Raft configuration.
     #[serde(default)]
     pub voters: i32,
+    /// Number of Kubernetes nodes that can fail without a loss of the quorum. Absent without a leader.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure_tolerance: Option<i32>,
     /// Number of client agents that are running and alive in gossip.
     #[serde(default)]
     pub clients: i32,
@@ -329,6 +338,14 @@ pub struct MemberStatus {
     #[serde(default, rename = "podUID", skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub pod_uid: Option<String>,
+    /// The Kubernetes node that the server runs on, or ran on last.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 253))]
+    pub node: Option<String>,
+    /// Zone of that node. Absent if the operator may not read nodes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 63))]
+    pub zone: Option<String>,
     /// Raft role. Absent while the server does not respond.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<MemberRole>,

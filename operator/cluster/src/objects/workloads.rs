@@ -1,7 +1,7 @@
 //! StatefulSets and the DaemonSet.
 
 use super::pod_template::PodRole;
-use super::{config_files, dns_port, names, own_name, role_settings};
+use super::{config_files, dns_port, names, own_name, role_settings, scheduling};
 use crate::{pod_status, trial};
 use operator_api::crd::{ConsulCluster, Retention, Storage};
 use operator_api::k8s::types::{
@@ -280,6 +280,7 @@ fn labelled_template(
     }
 
     dns_port::add_to_template(&mut template, workload, cluster, role, same);
+    scheduling::add_defaults(&mut template, cluster, role, same);
 
     set_label(template.metadata(), names::REVISION, label);
     template

@@ -8,21 +8,31 @@ use k8s_openapi::api::core::v1::{
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 
+use super::placement::Relocation;
 use crate::pod_status;
 use crate::snapshot::Snapshot;
-use operator_plan::observe::{LostNode, Running};
+use operator_plan::observe::{LostNode, Running, SpareNode};
+use operator_plan::placement::{HOSTNAME_LABEL, Placement, node_check};
 use operator_plan::plan::Desired;
 
-const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
+/// Taints of nodes that were stopped on purpose, such as those that AKS deallocates instead of deleting them.
+const STOPPED_TAINTS: [&str; 2] = [
+    "node.cloudprovider.kubernetes.io/shutdown",
+    "ToBeDeletedByClusterAutoscaler",
+];
 
 /// Annotation of a claim with the node for which its volume was provisioned.
 const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 
-/// The observed state of Kubernetes nodes. Empty unless a server may have lost its node.
+/// The observed state of Kubernetes nodes. Only `zones` is filled in unless a server may have lost its node.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct NodeReport {
+    /// The zones of the servers' nodes, by node name.
+    pub zones: BTreeMap<String, String>,
+    /// The zone of each unscheduled server's volume, by the server's ordinal.
+    pub volume_zones: BTreeMap<usize, String>,
     /// The node of each affected server, by the server's ordinal.
-    pub placements: BTreeMap<usize, Placement>,
+    pub server_nodes: BTreeMap<usize, ServerNode>,
     /// Whether most Kubernetes nodes are lost. Only determined if a replacement is due.
     pub are_most_nodes_lost: bool,
     /// Why the operator may not read nodes or PersistentVolumes.
@@ -31,7 +41,7 @@ pub(crate) struct NodeReport {
 
 /// The node that a server's pod runs on, or that its volume needs.
 #[derive(Debug, Clone)]
-pub(crate) struct Placement {
+pub(crate) struct ServerNode {
     pub node_name: String,
     /// The matching Node objects. Empty if the node was deleted. There may be several, because a volume selects nodes by label.
     pub nodes: Vec<Node>,
@@ -74,10 +84,40 @@ pub(super) fn is_replaced(snapshot: &Snapshot, pod: &Pod) -> bool {
 }
 
 /// The lost Kubernetes nodes, keyed by the Consul node name of the server that ran there.
-pub(super) fn observe(snapshot: &Snapshot, desired: &Desired) -> BTreeMap<String, LostNode> {
+pub(super) fn observe(
+    snapshot: &Snapshot,
+    desired: &Desired,
+    placement: &Placement,
+) -> BTreeMap<String, LostNode> {
+    let with_spare_node = |(ordinal, mut lost): (usize, LostNode)| {
+        let server = desired.server_slots.get(ordinal)?.name.clone();
+        lost.spare_node = if is_volume_discarded(snapshot, ordinal) {
+            // The check had passed before the interruption, and waiting cannot save the volume.
+            SpareNode::Found
+        } else {
+            Relocation::new(snapshot, desired, placement, &server).spare_node(snapshot)
+        };
+        Some((server, lost))
+    };
     lost_by_ordinal(snapshot, &snapshot.nodes)
-        .filter_map(|(ordinal, lost)| Some((desired.server_slots.get(ordinal)?.name.clone(), lost)))
+        .filter_map(with_spare_node)
         .collect()
+}
+
+/// Whether a check for a spare node is still waiting for one.
+pub(crate) fn awaits_spare_node(snapshot: &Snapshot) -> bool {
+    let mut checks = snapshot.objects.node_checks.iter();
+    checks.any(|pod| node_check::result(pod) != SpareNode::Found)
+}
+
+/// Extends the problem of an unscheduled server with the zone that its volume needs.
+pub(super) fn explain_zone(snapshot: &Snapshot, ordinal: usize, running: &mut Running) {
+    let problem = &mut running.start_problem;
+    if let Some(zone) = snapshot.nodes.volume_zones.get(&ordinal)
+        && !problem.is_empty()
+    {
+        *problem = format!("its volume needs a node in zone {zone}: add one there; {problem}");
+    }
 }
 
 /// Extends a server's problem with a note that the operator lacks the permission to check whether its node is lost.
@@ -96,6 +136,14 @@ pub(super) fn explain_refusal(snapshot: &Snapshot, pod: &Pod, running: &mut Runn
     }
 }
 
+/// Whether an interrupted replacement has already deleted the server's claim.
+fn is_volume_discarded(snapshot: &Snapshot, ordinal: usize) -> bool {
+    let claim = snapshot.objects.claim(&snapshot.name, ordinal);
+    let pod = snapshot.server_pod(ordinal);
+    claim.is_some_and(|claim| claim.metadata.deletion_timestamp.is_some())
+        && pod.is_some_and(|pod| is_replaced(snapshot, pod))
+}
+
 fn has_node(pod: &Pod) -> bool {
     pod.spec.iter().any(|spec| spec.node_name.is_some())
 }
@@ -111,9 +159,9 @@ fn lost_by_ordinal(
 ) -> impl Iterator<Item = (usize, LostNode)> {
     let pods = snapshot.objects.server_pods(&snapshot.name);
     pods.filter_map(|(ordinal, pod)| {
-        let placement = report.placements.get(&ordinal)?;
+        let server_node = report.server_nodes.get(&ordinal)?;
 
-        let mut since = node_lost_since(snapshot, placement)?;
+        let mut since = node_lost_since(snapshot, server_node)?;
         // Count from the pod's creation at the earliest, because a pod that tolerates the taints of a lost node can be scheduled
         // there again.
         if has_node(pod) {
@@ -121,10 +169,11 @@ fn lost_by_ordinal(
         }
 
         let lost = LostNode {
-            node: placement.node_name.clone(),
+            node: server_node.node_name.clone(),
             since,
-            local_volume: placement.local_volume.clone(),
+            local_volume: server_node.local_volume.clone(),
             are_most_nodes_lost: report.are_most_nodes_lost,
+            spare_node: SpareNode::Unchecked,
         };
         Some((ordinal, lost))
     })
@@ -132,15 +181,15 @@ fn lost_by_ordinal(
 
 /// When the node was lost, or `None` if it is not lost. A deleted node leaves no timestamp behind, so the cluster's status
 /// records when it was first found missing.
-fn node_lost_since(snapshot: &Snapshot, placement: &Placement) -> Option<Timestamp> {
-    if !placement.nodes.is_empty() {
-        let times: Option<Vec<_>> = placement.nodes.iter().map(unready_since).collect();
+fn node_lost_since(snapshot: &Snapshot, server_node: &ServerNode) -> Option<Timestamp> {
+    if !server_node.nodes.is_empty() {
+        let times: Option<Vec<_>> = server_node.nodes.iter().map(unready_since).collect();
         return times?.into_iter().max();
     }
 
     let statuses = snapshot.cluster.status.iter();
     let mut records = statuses.flat_map(|status| &status.lost_servers);
-    match records.find(|record| record.node == placement.node_name) {
+    match records.find(|record| record.node == server_node.node_name) {
         Some(record) => Some(record.since.0),
         // Round down, because the status stores whole seconds.
         None => Timestamp::from_second(snapshot.now.as_second()).ok(),
@@ -155,6 +204,24 @@ pub(crate) fn unready_since(node: &Node) -> Option<Timestamp> {
         return None;
     }
     Some(ready.last_transition_time.as_ref()?.0)
+}
+
+/// Whether the node was stopped on purpose. It then says nothing about the network or the control plane.
+pub(crate) fn is_stopped(node: &Node) -> bool {
+    let mut taints = node.spec.iter().flat_map(|spec| &spec.taints).flatten();
+    taints.any(|taint| STOPPED_TAINTS.contains(&taint.key.as_str()))
+}
+
+/// The only zone in which this volume can be attached. CSI drivers have zone labels of their own.
+pub(crate) fn only_zone(volume: &PersistentVolume) -> Option<&String> {
+    let affinity = volume.spec.as_ref()?.node_affinity.as_ref()?;
+    let [term] = affinity.required.as_ref()?.node_selector_terms.as_slice() else {
+        return None;
+    };
+    let labels = term.match_expressions.iter().flatten();
+    let mut labels = labels.filter_map(only_value);
+    let (_, zone) = labels.find(|(key, _)| key.ends_with("/zone"))?;
+    Some(zone)
 }
 
 /// The only node that can ever mount this volume. Returns `None` in case of doubt, because a node-local volume gets discarded. A

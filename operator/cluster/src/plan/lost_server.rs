@@ -3,7 +3,7 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt as _;
 
-use super::{Context, Draft, stop};
+use super::{Context, Draft, placement, stop};
 use crate::Error;
 use crate::objects::Kind;
 use operator_api::crd::ReplacedServer;
@@ -38,6 +38,7 @@ pub(super) fn replace(
     if discarded_volume.is_some()
         && let Some(claim) = claim
     {
+        writes.extend(placement::keep_apart(context, server, pod));
         writes.push(Write::delete(Kind::PersistentVolumeClaim, &claim.metadata));
     }
     writes.push(stop::stop(pod, Stop::Force));

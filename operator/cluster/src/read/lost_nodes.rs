@@ -1,68 +1,91 @@
-//! Reads the nodes and volumes of servers that may have lost their node. Only with `spec.recovery.replaceLostServerAfterSeconds`.
+//! Reads the zones of the servers. With `spec.recovery.replaceLostServerAfterSeconds`, also reads the nodes and volumes of
+//! servers that may have lost their node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use k8s_openapi::api::core::v1::{Node, PersistentVolume, Pod};
+use futures::future::join_all;
+use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod};
 use kube::Api;
 use kube::api::ListParams;
 
 use super::{Reader, or_refusal};
 use crate::Error;
-use crate::observe::lost_nodes::{self, NodeReference, NodeReport, Placement};
+use crate::observe::lost_nodes::{self, NodeReference, NodeReport, ServerNode};
+use operator_plan::placement::ZONE_LABEL;
+use operator_plan::placement::keep_apart::node_of;
 use crate::snapshot::Snapshot;
 
 /// Number of nodes in one page. A Node object can be 50 KB, and there may be thousands.
 const PAGE_SIZE: u32 = 100;
 
 impl Reader<'_> {
-    /// Reads the nodes of unready servers. If the operator lacks the permission, the report contains the refusal.
+    /// Reads the servers' nodes. If the operator lacks a permission that a replacement needs, the report contains the refusal.
     pub(super) async fn node_report(&self, snapshot: &Snapshot) -> Result<NodeReport, Error> {
-        match or_refusal(self.read_nodes(snapshot).await)? {
-            Ok(report) => Ok(report),
-            Err(refusal) => Ok(NodeReport {
+        let mut report = match or_refusal(self.read_nodes(snapshot).await)? {
+            Ok(report) => report,
+            Err(refusal) => NodeReport {
                 refusal: Some(refusal.message),
                 ..NodeReport::default()
-            }),
-        }
+            },
+        };
+        report.zones = self.zones(snapshot).await;
+        Ok(report)
+    }
+
+    /// The zones of the servers' nodes. A failed request stops no reconcile: the zone in the status is then kept.
+    async fn zones(&self, snapshot: &Snapshot) -> BTreeMap<String, String> {
+        let pods = snapshot.objects.server_pods(self.name);
+        let nodes: BTreeSet<&str> = pods.filter_map(|(_, pod)| node_of(pod)).collect();
+
+        let api: Api<Node> = Api::all(self.client.clone());
+        let reads: Vec<_> = nodes.iter().map(|node| api.get_metadata(node)).collect();
+        let found = join_all(reads).await.into_iter().flatten();
+        found
+            .filter_map(|node| Some((node.metadata.name?, node.metadata.labels?.remove(ZONE_LABEL)?)))
+            .collect()
     }
 
     async fn read_nodes(&self, snapshot: &Snapshot) -> kube::Result<NodeReport> {
-        let mut placements = BTreeMap::new();
+        let mut report = NodeReport::default();
         for (ordinal, pod) in lost_nodes::suspects(snapshot) {
-            if let Some(placement) = self.placement(snapshot, ordinal, pod).await? {
-                placements.insert(ordinal, placement);
+            let claim = snapshot.objects.claim(self.name, ordinal);
+            let volume = self.volume(claim).await?;
+            if let Some(node) = self.server_node(pod, claim, volume.as_ref()).await? {
+                report.server_nodes.insert(ordinal, node);
+            } else if let Some(zone) = volume.as_ref().and_then(lost_nodes::only_zone) {
+                report.volume_zones.insert(ordinal, zone.clone());
             }
         }
 
-        let mut report = NodeReport {
-            placements,
-            ..NodeReport::default()
-        };
-        if lost_nodes::is_any_due(snapshot, &report) {
+        // The wait for a spare node can be long, and no server is replaced during it.
+        if lost_nodes::is_any_due(snapshot, &report) && !lost_nodes::awaits_spare_node(snapshot) {
             report.are_most_nodes_lost = self.are_most_nodes_lost().await?;
         }
         Ok(report)
     }
 
-    /// The node that a server's pod runs on or that its volume needs. `None` if the pod is unscheduled and can run anywhere.
-    async fn placement(
+    async fn volume(
         &self,
-        snapshot: &Snapshot,
-        ordinal: usize,
+        claim: Option<&PersistentVolumeClaim>,
+    ) -> kube::Result<Option<PersistentVolume>> {
+        match claim.and_then(|claim| claim.spec.as_ref()?.volume_name.as_ref()) {
+            Some(name) => Api::all(self.client.clone()).get_opt(name).await,
+            None => Ok(None),
+        }
+    }
+
+    /// The node that a server's pod runs on or that its volume needs. `None` if the pod is unscheduled and not bound to one node.
+    async fn server_node(
+        &self,
         pod: &Pod,
-    ) -> kube::Result<Option<Placement>> {
-        let claim = snapshot.objects.claim(self.name, ordinal);
-        let volume_name = claim.and_then(|claim| claim.spec.as_ref()?.volume_name.as_ref());
-        let volumes: Api<PersistentVolume> = Api::all(self.client.clone());
-        let volume = match volume_name {
-            Some(name) => volumes.get_opt(name).await?,
-            None => None,
-        };
+        claim: Option<&PersistentVolumeClaim>,
+        volume: Option<&PersistentVolume>,
+    ) -> kube::Result<Option<ServerNode>> {
         let only_node = claim
-            .zip(volume.as_ref())
+            .zip(volume)
             .and_then(|(claim, volume)| lost_nodes::only_node(claim, volume));
 
-        let local_volume = only_node.as_ref().and(volume_name).cloned();
+        let local_volume = only_node.as_ref().and(volume).and_then(|volume| volume.metadata.name.clone());
         let bound_node = pod.spec.as_ref().and_then(|spec| spec.node_name.clone());
         let Some(reference) = bound_node.map(NodeReference::Name).or(only_node) else {
             return Ok(None);
@@ -79,7 +102,7 @@ impl Reader<'_> {
                 (value, api.list(&selector).await?.items)
             }
         };
-        Ok(Some(Placement {
+        Ok(Some(ServerNode {
             node_name,
             nodes,
             local_volume,
@@ -92,7 +115,8 @@ impl Reader<'_> {
         let mut total = 0;
         let mut lost = 0;
         loop {
-            let page = api.list(&params).await?;
+            let mut page = api.list(&params).await?;
+            page.items.retain(|node| !lost_nodes::is_stopped(node));
             total += page.items.len();
             lost += page.iter().filter_map(lost_nodes::unready_since).count();
 

@@ -306,13 +306,25 @@ fn add_note(status: &mut ConsulClusterStatus, text: &str) {
 
 /// Whether the status should be written. Changes of log indexes are ignored, or a busy cluster would cause constant writes.
 fn is_changed(before: Option<&ConsulClusterStatus>, after: &ConsulClusterStatus) -> bool {
-    let without_indexes = |status: &ConsulClusterStatus| {
+    // The CRD of release 0.7.0 drops the nodes and what follows from them, so their absence alone must not cause a write.
+    let mut stored_members = before.iter().flat_map(|status| &status.members);
+    let stores_nodes = stored_members.any(|member| member.node.is_some());
+
+    let comparable = |status: &ConsulClusterStatus| {
         let mut status = status.clone();
+        if !stores_nodes {
+            status.failure_tolerance = None;
+            for member in &mut status.members {
+                member.node = None;
+                member.zone = None;
+            }
+        }
+
         status.last_log_index = None;
         for member in &mut status.members {
             member.last_log_index = None;
         }
         status
     };
-    before.map(without_indexes) != Some(without_indexes(after))
+    before.map(comparable) != Some(comparable(after))
 }

@@ -8,12 +8,13 @@ use operator_api::crd::{ConsulClusterStatus, Remedy, condition};
 use operator_plan::status::alarms;
 
 /// The conditions that can have a line, with their labels of at most 12 characters.
-const LABELS: [(&str, &str); 8] = [
+const LABELS: [(&str, &str); 9] = [
     (condition::READY, "ready"),
     (condition::BOOTSTRAPPED, "bootstrapped"),
     (condition::SINGLE_CLUSTER, "one cluster"),
     (condition::AVAILABLE, "available"),
     (condition::CONSISTENT, "consistent"),
+    (condition::SPREAD, "spread"),
     (condition::STALLED, "stalled"),
     (condition::CLAIMS_INTACT, "claims"),
     (condition::OBJECTS_APPLIED, "objects"),
@@ -102,6 +103,7 @@ fn has_line(found: &Condition, status: &ConsulClusterStatus) -> bool {
         condition::READY => true,
         condition::STALLED => found.status != "False",
         condition::CLAIMS_INTACT | condition::OBJECTS_APPLIED => is_unmet,
+        condition::SPREAD => found.status == "False" && !status.is_hibernated(),
         condition::AVAILABLE => is_unmet && !status.is_hibernated(),
         condition::CONSISTENT => {
             (is_unmet || alarms::kind(&found.reason).is_some()) && !repeats_available

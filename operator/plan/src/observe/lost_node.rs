@@ -15,4 +15,19 @@ pub struct LostNode {
     pub local_volume: Option<String>,
     /// Whether more than half of all nodes are unreachable. Only known once the node has been lost for long enough.
     pub are_most_nodes_lost: bool,
+    /// Whether another node can take the server. Only checked before a local volume is discarded.
+    pub spare_node: SpareNode,
+}
+
+/// Whether a node can take a server without putting a majority of the servers in one place.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum SpareNode {
+    /// The check has no pod yet.
+    #[default]
+    Unchecked,
+    /// No such node was found so far, for this reason.
+    Missing(String),
+    /// The check has run on such a node.
+    Found,
 }

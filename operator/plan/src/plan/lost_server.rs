@@ -6,18 +6,52 @@ use super::cluster_state::ClusterState;
 use super::safety::{StopMode, may_stop};
 use super::stage::{Decision, Skip};
 use super::{Slot, Stall, Step, Waiting};
-use crate::observe::LostNode;
+use crate::observe::{LostNode, SpareNode};
 
 /// The step that replaces the lost server, if it is due.
 pub(super) fn replace(state: &ClusterState<'_>) -> Decision {
     match next(state)? {
         step @ Step::ReplaceLostServer { .. } => Ok(step),
-        _ => Err(Skip("the delay has not passed, or most nodes are lost")),
+        _ => Err(Skip("the delay has not passed, most nodes are lost, or no node can take the server")),
     }
 }
 
 /// The step that replaces the lost server, or the wait that precedes it.
 pub(super) fn next(state: &ClusterState<'_>) -> Decision {
+    let (slot, lost, due_at) = candidate(state)?;
+    let server = slot.name.clone();
+    let time_left = due_at.duration_since(state.observed.now);
+    if time_left > SignedDuration::ZERO {
+        return Ok(Step::Wait(Waiting::Replacement {
+            server,
+            node: lost.node.clone(),
+            at: due_at,
+            minutes_left: time_left.unsigned_abs().as_secs().div_ceil(60).max(1),
+        }));
+    }
+
+    if lost.are_most_nodes_lost {
+        return Ok(Step::blocked(widespread_loss(server, lost)));
+    }
+    if lost.local_volume.is_some() && lost.spare_node != SpareNode::Found {
+        return Ok(Step::blocked(no_spare_node(server, lost)));
+    }
+    Ok(Step::ReplaceLostServer {
+        server,
+        node: lost.node.clone(),
+        discarded_volume: lost.local_volume.clone(),
+    })
+}
+
+/// The lost server whose local volume is discarded as soon as another node is known to be able to take the server.
+pub fn server_needing_node<'a>(state: &ClusterState<'a>) -> Option<&'a str> {
+    let (slot, lost, due_at) = candidate(state).ok()?;
+    let is_due = due_at <= state.observed.now && !lost.are_most_nodes_lost;
+    (is_due && lost.local_volume.is_some()).then_some(slot.name.as_str())
+}
+
+/// The lost server that may be replaced, and the time from which it may be.
+fn candidate<'a>(state: &ClusterState<'a>) -> Result<(&'a Slot, &'a LostNode, Timestamp), Skip> {
     let after_seconds = state.desired.recovery.replace_lost_server_after_seconds;
     let after_seconds = after_seconds.ok_or(Skip(
         "spec.recovery.replaceLostServerAfterSeconds is not set",
@@ -33,27 +67,7 @@ pub(super) fn next(state: &ClusterState<'_>) -> Decision {
     let (slot, lost) = found.ok_or(Skip(
         "the server may still be alive, or the other servers are not all healthy",
     ))?;
-
-    let server = slot.name.clone();
-    let due_at = due_time(state, slot, lost, after_seconds);
-    let time_left = due_at.duration_since(state.observed.now);
-    if time_left > SignedDuration::ZERO {
-        return Ok(Step::Wait(Waiting::Replacement {
-            server,
-            node: lost.node.clone(),
-            at: due_at,
-            minutes_left: time_left.unsigned_abs().as_secs().div_ceil(60).max(1),
-        }));
-    }
-
-    if lost.are_most_nodes_lost {
-        return Ok(Step::blocked(widespread_loss(server, lost)));
-    }
-    Ok(Step::ReplaceLostServer {
-        server,
-        node: lost.node.clone(),
-        discarded_volume: lost.local_volume.clone(),
-    })
+    Ok((slot, lost, due_time(state, slot, lost, after_seconds)))
 }
 
 /// The time at which the lost server is replaced. The delay is counted again whenever another server starts, because after a
@@ -106,6 +120,21 @@ fn widespread_loss(server: String, lost: &LostNode) -> Stall {
         server,
         remedy: format!(
             "its node {node} is unreachable, and it is not replaced while most nodes are unreachable; bring the nodes back, or delete those that are gone"
+        ),
+    }
+}
+
+/// The stall that is reported while the server has nowhere to go. Its node may still return with the data.
+fn no_spare_node(server: String, lost: &LostNode) -> Stall {
+    let node = &lost.node;
+    let why = match &lost.spare_node {
+        SpareNode::Missing(why) => why.as_str(),
+        SpareNode::Unchecked | SpareNode::Found => "the Job that looks for one has no pod yet",
+    };
+    Stall::NodeLost {
+        server,
+        remedy: format!(
+            "its node {node} is unreachable, and it keeps its volume until a node can take it without putting a majority of the servers on one node or in one zone; bring the node back, or add one ({why})"
         ),
     }
 }

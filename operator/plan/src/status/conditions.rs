@@ -6,8 +6,10 @@ mod federation;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use k8s_openapi::jiff::Timestamp;
 
+use super::placement::{self, Spread};
 use super::{alarms, foreign};
 use crate::observe::{BootstrapState, QuotaUse};
+use crate::placement::Domain;
 use crate::plan::{ClusterState, FEDERATED, Slot, Step, Waiting};
 use crate::problem::{Problem, ProblemKind};
 use operator_api::crd::{Alarm, ConsulClusterStatus, condition};
@@ -80,6 +82,7 @@ pub(super) fn conditions(
         .chain(federated.map(|said| (FEDERATED, said)))
         .chain(claims_intact(state, before).map(|said| (condition::CLAIMS_INTACT, said)))
         .chain(within_quota(state, before).map(|said| (condition::WITHIN_QUOTA, said)))
+        .chain(spread(state).map(|said| (condition::SPREAD, said)))
         .map(|(name, said)| to_condition(name, said, before, now, generation))
         .collect()
 }
@@ -97,6 +100,15 @@ fn claims_intact(state: &ClusterState<'_>, before: &[Condition]) -> Option<Condi
             "NoClaimDeleted",
             "no data is on a claim that is being deleted",
         )
+    })
+}
+
+fn spread(state: &ClusterState<'_>) -> Option<ConditionValue> {
+    Some(match placement::spread(state)? {
+        Spread::Enough => yes("Spread", "no node or known zone holds a majority of the servers"),
+        Spread::Lacking(Domain::Node, text) => no(condition::QUORUM_ON_ONE_NODE, text),
+        Spread::Lacking(Domain::Zone, text) => no(condition::QUORUM_IN_ONE_ZONE, text),
+        Spread::Unknown => unknown("Unscheduled", "not all servers have a node yet"),
     })
 }
 

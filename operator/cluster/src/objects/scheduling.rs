@@ -1,0 +1,77 @@
+//! The defaults for the scheduler and for autoscalers that are not part of a revision's hash.
+
+use k8s_openapi::api::core::v1::PodTemplateSpec;
+
+use super::own_name;
+use super::pod_template::PodRole;
+use crate::defaults;
+use operator_api::crd::ConsulCluster;
+use operator_plan::autoscalers::DISPOSABLE_VOLUMES;
+use operator_plan::placement::keep_apart;
+use operator_plan::pods::Template;
+
+/// Adds the defaults. `same` is the live template if it has the same revision. A template that lacks them gets them only with its
+/// next revision, so that an operator upgrade restarts nothing.
+pub(super) fn add_defaults(
+    template: &mut Template,
+    cluster: &ConsulCluster,
+    role: PodRole,
+    same: Option<&PodTemplateSpec>,
+) {
+    if role.is_server() {
+        separate_servers(template, cluster, same);
+    }
+    // Autoscalers ignore the pods of a DaemonSet.
+    if role == PodRole::Clients && same.is_none_or(names_disposable_volumes) {
+        name_disposable_volumes(template);
+    }
+}
+
+fn separate_servers(template: &mut Template, cluster: &ConsulCluster, same: Option<&PodTemplateSpec>) {
+    let name = own_name(cluster);
+    let affinity = cluster.spec.affinity.clone().unwrap_or_default();
+    let rules = affinity.pod_anti_affinity.unwrap_or_default();
+    let required = rules.required_during_scheduling_ignored_during_execution;
+    let preferred = rules.preferred_during_scheduling_ignored_during_execution;
+    let has_required = required.is_some_and(|terms| !terms.is_empty());
+    let has_preferred = preferred.is_some_and(|terms| !terms.is_empty());
+
+    // Not by default, because GKE Autopilot refuses any required anti-affinity in a pod with the default CPU request.
+    let replaces_servers = cluster.spec.recovery.replace_lost_server_after_seconds.is_some();
+    if !same.map_or(has_required || replaces_servers, has_keep_apart_terms) {
+        return;
+    }
+    let pod = template.pod();
+    keep_apart::required_terms(pod).extend(keep_apart::terms(name));
+
+    // A preference for separate zones cannot override the user's rules if all of them are required.
+    if has_required && !has_preferred && pod.topology_spread_constraints.is_none() {
+        pod.topology_spread_constraints = Some(vec![defaults::zone_spread(name)]);
+    }
+}
+
+fn has_keep_apart_terms(template: &PodTemplateSpec) -> bool {
+    let mut pod = template.spec.clone().unwrap_or_default();
+    let terms = keep_apart::required_terms(&mut pod);
+    terms.iter().any(keep_apart::is_term)
+}
+
+/// Names the operator's own `emptyDir` volumes. The user's volumes are not in the typed template, and may hold data.
+fn name_disposable_volumes(template: &mut Template) {
+    let volumes = template.pod().volumes.iter().flatten();
+    let names: Vec<_> = volumes
+        .filter(|volume| volume.empty_dir.is_some())
+        .map(|volume| volume.name.clone())
+        .collect();
+
+    let annotations = template.metadata().annotations.get_or_insert_default();
+    annotations
+        .entry(DISPOSABLE_VOLUMES.to_owned())
+        .or_insert_with(|| names.join(","));
+}
+
+fn names_disposable_volumes(template: &PodTemplateSpec) -> bool {
+    let metadata = template.metadata.as_ref();
+    let annotations = metadata.and_then(|metadata| metadata.annotations.as_ref());
+    annotations.is_some_and(|all| all.contains_key(DISPOSABLE_VOLUMES))
+}
