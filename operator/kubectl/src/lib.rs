@@ -17,6 +17,7 @@ mod remove_datacenter;
 mod report;
 mod restarts;
 mod servers;
+mod spread;
 mod status_text;
 mod ui;
 
@@ -27,6 +28,7 @@ use kube::config::KubeConfigOptions;
 use operator_kube::client;
 pub use output::{message, print};
 pub use servers::{ReplaceArgs, replace_server};
+pub use spread::{SpreadArgs, spread_servers};
 
 /// Kubernetes context and namespace.
 #[derive(Debug, Clone, ClapArgs)]
@@ -91,6 +93,8 @@ enum Command {
     TransferLeader(servers::TransferArgs),
     /// Restart one server, optionally with an empty volume, if the others keep a quorum
     Replace(servers::ReplaceArgs),
+    /// Move servers, one at a time, until no node holds a majority. A volume that cannot move is replaced
+    Spread(SpreadArgs),
     /// Pause the operator for a cluster: it observes and changes nothing
     Pause(ClusterArg),
     /// Resume the operator for a cluster
@@ -130,6 +134,7 @@ pub async fn run(args: Args) -> anyhow::Result<()> {
         Command::RemoveDatacenter(args) => remove_datacenter::run(&context, &args).await,
         Command::TransferLeader(args) => servers::transfer_leader(&context, &args).await,
         Command::Replace(args) => servers::replace(&context, &args).await,
+        Command::Spread(args) => spread_servers(context.client, &context.namespace, &args).await,
         Command::Report(args) => report::run(&context, &args).await,
         Command::Snapshot(args) => edit::snapshot(&context, &args).await,
         Command::Restart(arg) => edit::restart(&context, arg.cluster.as_deref()).await,

@@ -112,7 +112,9 @@ impl Findings {
             );
             if !self.leader.is_empty() {
                 // The agents do not know which servers share a Kubernetes node.
-                let of_nodes = status.failure_tolerance.and_then(|nodes| usize::try_from(nodes).ok());
+                let of_nodes = status
+                    .failure_tolerance
+                    .and_then(|nodes| usize::try_from(nodes).ok());
                 let tolerance = self.failure_tolerance.min(of_nodes.unwrap_or(usize::MAX));
                 line.push_str(&format!("; failure tolerance {tolerance}"));
             }

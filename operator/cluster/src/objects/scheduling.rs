@@ -27,7 +27,11 @@ pub(super) fn add_defaults(
     }
 }
 
-fn separate_servers(template: &mut Template, cluster: &ConsulCluster, same: Option<&PodTemplateSpec>) {
+fn separate_servers(
+    template: &mut Template,
+    cluster: &ConsulCluster,
+    same: Option<&PodTemplateSpec>,
+) {
     let name = own_name(cluster);
     let affinity = cluster.spec.affinity.clone().unwrap_or_default();
     let rules = affinity.pod_anti_affinity.unwrap_or_default();
@@ -37,7 +41,11 @@ fn separate_servers(template: &mut Template, cluster: &ConsulCluster, same: Opti
     let has_preferred = preferred.is_some_and(|terms| !terms.is_empty());
 
     // Not by default, because GKE Autopilot refuses any required anti-affinity in a pod with the default CPU request.
-    let replaces_servers = cluster.spec.recovery.replace_lost_server_after_seconds.is_some();
+    let replaces_servers = cluster
+        .spec
+        .recovery
+        .replace_lost_server_after_seconds
+        .is_some();
     if !same.map_or(has_required || replaces_servers, has_keep_apart_terms) {
         return;
     }

@@ -11,9 +11,9 @@ use kube::api::ListParams;
 use super::{Reader, or_refusal};
 use crate::Error;
 use crate::observe::lost_nodes::{self, NodeReference, NodeReport, ServerNode};
+use crate::snapshot::Snapshot;
 use operator_plan::placement::ZONE_LABEL;
 use operator_plan::placement::keep_apart::node_of;
-use crate::snapshot::Snapshot;
 
 /// Number of nodes in one page. A Node object can be 50 KB, and there may be thousands.
 const PAGE_SIZE: u32 = 100;
@@ -41,7 +41,12 @@ impl Reader<'_> {
         let reads: Vec<_> = nodes.iter().map(|node| api.get_metadata(node)).collect();
         let found = join_all(reads).await.into_iter().flatten();
         found
-            .filter_map(|node| Some((node.metadata.name?, node.metadata.labels?.remove(ZONE_LABEL)?)))
+            .filter_map(|node| {
+                Some((
+                    node.metadata.name?,
+                    node.metadata.labels?.remove(ZONE_LABEL)?,
+                ))
+            })
             .collect()
     }
 
@@ -85,7 +90,10 @@ impl Reader<'_> {
             .zip(volume)
             .and_then(|(claim, volume)| lost_nodes::only_node(claim, volume));
 
-        let local_volume = only_node.as_ref().and(volume).and_then(|volume| volume.metadata.name.clone());
+        let local_volume = only_node
+            .as_ref()
+            .and(volume)
+            .and_then(|volume| volume.metadata.name.clone());
         let bound_node = pod.spec.as_ref().and_then(|spec| spec.node_name.clone());
         let Some(reference) = bound_node.map(NodeReference::Name).or(only_node) else {
             return Ok(None);

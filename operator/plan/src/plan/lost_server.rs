@@ -12,7 +12,9 @@ use crate::observe::{LostNode, SpareNode};
 pub(super) fn replace(state: &ClusterState<'_>) -> Decision {
     match next(state)? {
         step @ Step::ReplaceLostServer { .. } => Ok(step),
-        _ => Err(Skip("the delay has not passed, most nodes are lost, or no node can take the server")),
+        _ => Err(Skip(
+            "the delay has not passed, most nodes are lost, or no node can take the server",
+        )),
     }
 }
 

@@ -105,7 +105,10 @@ fn claims_intact(state: &ClusterState<'_>, before: &[Condition]) -> Option<Condi
 
 fn spread(state: &ClusterState<'_>) -> Option<ConditionValue> {
     Some(match placement::spread(state)? {
-        Spread::Enough => yes("Spread", "no node or known zone holds a majority of the servers"),
+        Spread::Enough => yes(
+            "Spread",
+            "no node or known zone holds a majority of the servers",
+        ),
         Spread::Lacking(Domain::Node, text) => no(condition::QUORUM_ON_ONE_NODE, text),
         Spread::Lacking(Domain::Zone, text) => no(condition::QUORUM_IN_ONE_ZONE, text),
         Spread::Unknown => unknown("Unscheduled", "not all servers have a node yet"),

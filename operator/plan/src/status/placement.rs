@@ -49,7 +49,9 @@ pub(super) fn failure_tolerance(state: &ClusterState<'_>) -> Option<usize> {
 fn describe(majority: &Majority<'_>) -> String {
     let remedy = match majority.domain {
         Domain::Node => "with three or more nodes, run `kubectl consulcluster spread`",
-        Domain::Zone => "with nodes in three or more zones, run `kubectl consulcluster spread --zones`",
+        Domain::Zone => {
+            "with nodes in three or more zones, run `kubectl consulcluster spread --zones`"
+        }
     };
     format!(
         "the quorum is lost if {} {} fails, which has {}; {remedy}",
