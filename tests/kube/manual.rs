@@ -216,3 +216,25 @@ echo '  nodeSelector: {{kubernetes.io/hostname: {}}}' >>deploy/samples/node-agen
         &block("docs/kubernetes/installation.md", "Uninstall the operator"),
     );
 }
+
+#[test]
+#[ignore = "make test-all"]
+fn data_on_a_deleted_claim_is_saved_as_documented() {
+    let env = TestEnv::new("deleted-claim");
+    env.apply(NAME, json!({"servers": 1}));
+    env.wait_ready(NAME);
+    put(&env, SERVER, "before");
+    let before = env.server_uids(NAME);
+
+    run(
+        &env,
+        &format!("kubectl delete pvc data-{SERVER} --wait=false"),
+    );
+    wait_reason(&env, Resource::CLUSTERS, NAME, "ClaimDeleted");
+    let heading = "A claim was deleted by mistake";
+    follow(&env, "docs/kubernetes/recovery.md", heading);
+
+    env.wait_ready(NAME);
+    assert_ne!(env.server_uids(NAME), before);
+    assert!(has(&env, SERVER, "before"));
+}
