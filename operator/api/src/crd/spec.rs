@@ -349,8 +349,9 @@ pub struct Recovery {
     /// How long the node of a server may be unreachable or gone. After that time, the operator gives the
     /// server a new pod on another node. If its volume cannot move, the operator deletes the claim, and
     /// the server gets the data from the leader. This happens only while all other servers are healthy,
-    /// and so never to a single server. It needs a spare node, and storage that keeps a lost node from
-    /// writing to a moved volume. Choose more than a reboot takes. Default: a lost server is not replaced.
+    /// and so never to a single server. A claim is only deleted once a node can take the server without
+    /// holding a majority. The storage must keep a lost node from writing to a moved volume.
+    /// Choose more than a reboot takes. Default: a lost server is not replaced.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 30, max = 604_800))]
     pub replace_lost_server_after_seconds: Option<u32>,
