@@ -12,7 +12,7 @@ use clap::{Parser, Subcommand};
 use operator_kubectl::{self as kubectl, print};
 
 pub use completion::completions;
-pub use kubectl::{ReplaceArgs, message, replace_server};
+pub use kubectl::{ReplaceArgs, SpreadArgs, message, replace_server, spread_servers};
 
 /// The operator of consulcluster: bootstraps Consul-compatible clusters and keeps them healthy. Independent of HashiCorp.
 #[derive(Debug, Parser)]

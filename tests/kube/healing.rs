@@ -1,10 +1,13 @@
 //! A server with a damaged volume or a lost node becomes a voter again without manual intervention (safety rule 26).
 
-use serde_json::json;
-use tests::{Invariants, Options, Resource, TestEnv, Writers, testbed, wait_for};
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+use tests::{Invariants, Options, Resource, TestEnv, Writers, binary, testbed, wait_for};
 
 use crate::backup::{has, put};
 use crate::bad_days::{Disconnected, run, server_alone_on_its_node};
+use crate::production::CleanUp;
 
 fn wait_for_event(env: &TestEnv, reason: &str) -> String {
     wait_for(&format!("the Event {reason}"), || {
@@ -14,6 +17,42 @@ fn wait_for_event(env: &TestEnv, reason: &str) -> String {
             .map(|(_, message)| message.clone())
             .ok_or(format!("{events:?}"))
     })
+}
+
+fn plugin(env: &TestEnv, arguments: &str) {
+    let operator = binary("operator");
+    let namespace = &env.namespace;
+    run(
+        env,
+        &format!("{} kubectl -n {namespace} {arguments}", operator.display()),
+    );
+}
+
+/// The nodes of the servers of the cluster `c`, by pod name.
+fn server_nodes(env: &TestEnv) -> BTreeMap<String, String> {
+    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+    let node = |pod: &Value| {
+        (
+            text(&pod["metadata"]["name"]),
+            text(&pod["spec"]["nodeName"]),
+        )
+    };
+    env.servers("c").iter().map(node).collect()
+}
+
+/// Moves one of the other two servers to the node of the third, and returns the node that it has left.
+fn vacate_a_node(env: &TestEnv, untouched: &str) -> String {
+    let mut others = server_nodes(env);
+    let own = others.remove(untouched).expect("a server");
+    let (moved, vacated) = others.pop_last().expect("another server");
+
+    let _uncordon = CleanUp(format!("kubectl uncordon {own} {vacated}"));
+    run(env, &format!("kubectl cordon {own} {vacated}"));
+    plugin(env, &format!("replace --server {moved} --delete-volume"));
+    env.wait_condition("c", "Spread", "False");
+    env.wait_pods_ready("c", 3);
+    assert_eq!(env.wait_ready("c")["status"]["failureTolerance"], 0);
+    vacated
 }
 
 fn assert_never_stalled(env: &TestEnv) {
@@ -60,9 +99,10 @@ fn server_on_a_lost_node_is_replaced_and_no_write_is_lost_when_the_node_returns(
     env.apply("c", json!({"servers": 3, "recovery": recovery}));
     env.wait_ready("c");
     env.wait_pods_ready("c", 3);
+    let (server, node) = server_alone_on_its_node(&env);
+    let spare = vacate_a_node(&env, &server);
     let rules = Invariants::watch(&env.kube, &env.namespace, "c");
 
-    let (server, node) = server_alone_on_its_node(&env);
     let claim = Resource::CLAIMS.one(&env.namespace, &format!("data-{server}"));
     let volume = env.kube.get(&claim).expect("a claim")["spec"]["volumeName"].clone();
     let writers = Writers::start(&env.kube, &env.namespace, "c", 3);
@@ -77,6 +117,7 @@ fn server_on_a_lost_node_is_replaced_and_no_write_is_lost_when_the_node_returns(
     let record = &cluster["status"]["replacedServers"][0];
     assert_eq!(record["node"], node, "{record}");
     assert_eq!(record["discardedVolume"], volume, "{record}");
+    assert_eq!(server_nodes(&env)[&server], spare);
     writers.wait_for_progress(100);
 
     let pods = env.server_uids("c");
@@ -88,4 +129,8 @@ fn server_on_a_lost_node_is_replaced_and_no_write_is_lost_when_the_node_returns(
     assert_eq!(env.server_uids("c"), pods);
     assert_never_stalled(&env);
     rules.finish();
+
+    plugin(&env, "spread");
+    env.wait_condition("c", "Spread", "True");
+    assert_eq!(env.wait_ready("c")["status"]["failureTolerance"], 1);
 }

@@ -168,10 +168,14 @@ fn the_remedies_of_the_status_work_as_printed() {
         )
     };
     let status = format!("kubectl consulcluster status -n {}", env.namespace);
+    let servers = env.servers("c");
+    let nodes = servers.iter().map(|pod| pod["spec"]["nodeName"].as_str());
+    let tolerance = u8::from(nodes.collect::<std::collections::BTreeSet<_>>().len() == 3);
     // The operator creates the agent token just before the cluster becomes Ready, and agents only use it at their next retry.
     wait_for("a diagnosis without remedies", || {
         let text = plugin.shell(&status);
-        let is_sound = text.contains("failure tolerance 1") && !text.contains("kubectl exec");
+        let is_sound = text.contains(&format!("failure tolerance {tolerance}"))
+            && !text.contains("kubectl exec");
         is_sound.then_some(()).ok_or(text)
     });
     plugin.shell(&format!("{} -enable -reason=broken", agent("maint")));

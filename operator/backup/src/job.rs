@@ -347,9 +347,13 @@ mod tests {
     }
 
     fn save(cluster: &ConsulCluster) -> Value {
+        job_of(cluster, "ConsulSnapshot", "save")
+    }
+
+    fn job_of(cluster: &ConsulCluster, kind: &'static str, verb: &'static str) -> Value {
         job(&JobRequest {
             job_owner: JobOwner {
-                kind: "ConsulSnapshot",
+                kind,
                 name: "now",
                 uid: "12345678",
                 schedule: None,
@@ -361,7 +365,7 @@ mod tests {
                 destination: Destination::default(),
                 file: "a.snap".to_owned(),
             },
-            verb: "save",
+            verb,
             flags: Vec::new(),
             time_limit_seconds: 60,
             resources: None,
@@ -369,6 +373,18 @@ mod tests {
             suspended: false,
         })
         .to_json()
+    }
+
+    #[test]
+    fn autoscalers_leave_a_restore_alone_but_not_a_snapshot() {
+        let cluster = cluster("{}");
+        let restore = job_of(&cluster, "ConsulRestore", "restore");
+        for (key, value) in operator_plan::autoscalers::DO_NOT_DISRUPT {
+            let note =
+                |job: &Value| job["spec"]["template"]["metadata"]["annotations"][key].clone();
+            assert_eq!(note(&restore), value);
+            assert!(note(&save(&cluster)).is_null());
+        }
     }
 
     #[test]

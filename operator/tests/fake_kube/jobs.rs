@@ -21,7 +21,7 @@ pub(super) fn is_check(object: &Value) -> bool {
 
 /// Whether a Job or a pod checks that a node can take a server.
 pub(super) fn is_node_check(object: &Value) -> bool {
-    role(object) == "node-check"
+    role(object) == "node-check" || role(object) == "spread"
 }
 
 /// Whether a Job or a pod copies data.

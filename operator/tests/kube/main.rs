@@ -29,6 +29,7 @@ mod lost_servers;
 mod node_agents;
 mod ordinary_days;
 mod perturbation;
+mod placement;
 mod problems;
 mod ready;
 mod recovery;
