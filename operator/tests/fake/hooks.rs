@@ -5,7 +5,12 @@ use operator::plan::Launch;
 
 use uuid::Uuid;
 
-use super::{Cluster, Fake, Member};
+use super::{Cluster, Fake, Folder, Member};
+
+fn is_strangers(folder: &Folder) -> bool {
+    let first = Uuid::from_u128(1_000_000);
+    folder.cluster.is_some_and(|id| id >= first)
+}
 
 impl Fake {
     /// Whether the agent is running.
@@ -179,6 +184,12 @@ impl Fake {
         self.clusters.values().any(|c| c.leader.is_some()) && !self.needs(name)
     }
 
+    /// Whether the cluster would lack a quorum with all committed entries without this server's disk. A stranger's data is
+    /// never needed.
+    pub(crate) fn needs_disk(&self, name: &str) -> bool {
+        self.needs(name) && !self.folder(name).is_some_and(is_strangers)
+    }
+
     /// Replaces the data of a server with that of an unknown single-server cluster.
     pub(crate) fn stranger(&mut self, name: &str) {
         self.lose(name);
@@ -224,11 +235,8 @@ impl Fake {
         let Some(folder) = self.folder(name) else {
             return;
         };
-        let stranger = folder
-            .cluster
-            .is_some_and(|id| id >= Uuid::from_u128(1_000_000));
         assert!(
-            folder.corrupt || stranger,
+            folder.corrupt || is_strangers(folder),
             "the data of {name} is moved aside while it is in use"
         );
         self.move_aside(name);

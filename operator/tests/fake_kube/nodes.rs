@@ -32,7 +32,7 @@ pub(crate) struct Nodes {
     /// Whether the deletion of a pod without a grace period fails.
     pub(crate) refuses_forced_deletions: bool,
     /// Whether each pod gets a node that is named after it, whatever its spec says. Otherwise the scheduler chooses.
-    pub(super) are_dedicated: bool,
+    pub(crate) are_dedicated: bool,
     /// Every Node that has existed, as it is while it is healthy.
     objects: BTreeMap<String, Value>,
     lost_since: BTreeMap<String, Timestamp>,
@@ -40,6 +40,8 @@ pub(crate) struct Nodes {
     deleted: BTreeSet<String>,
     /// The nodes that an autoscaler is removing.
     pub(super) draining: BTreeSet<String>,
+    /// The PersistentVolumes that outlive their claim, and are reserved for the next claim of the same name.
+    pub(super) retained: BTreeSet<String>,
     /// The node that each PersistentVolume was last attached to.
     pub(super) volumes: BTreeMap<String, String>,
 }
@@ -57,6 +59,7 @@ impl Default for Nodes {
             lost_since: BTreeMap::new(),
             deleted: BTreeSet::new(),
             draining: BTreeSet::new(),
+            retained: BTreeSet::new(),
             volumes: BTreeMap::new(),
         }
     }
@@ -136,6 +139,12 @@ impl World {
         let names = self.nodes.objects.keys();
         let present = names.filter(|name| !self.nodes.deleted.contains(*name));
         present.cloned().collect()
+    }
+
+    /// Whether a node runs and has no taint.
+    pub(crate) fn takes_pods(&self, node: &str) -> bool {
+        let taints = &self.nodes.objects[node]["spec"]["taints"];
+        !self.nodes.lost_since.contains_key(node) && taints[0].is_null()
     }
 
     /// The zone of a node, or an empty string.

@@ -36,6 +36,12 @@ impl World {
         }
     }
 
+    /// Makes the volume of a pod outlive its deleted claim, and reserves it for the next claim of the same name.
+    pub(crate) fn retain_volume(&mut self, pod: &str) {
+        let volume = self.volume_of(pod).unwrap().to_owned();
+        self.nodes.retained.insert(volume);
+    }
+
     /// Whether the claim of a pod is `Terminating`.
     pub(crate) fn is_claim_deleted(&self, pod: &str) -> bool {
         self.get(CLAIMS, &claim_name(pod)).is_some_and(is_deleted)
@@ -110,10 +116,23 @@ impl World {
             let pod = claim.trim_start_matches("data-");
             let user = self.get("pods", pod);
             if user.is_none_or(|user| user["spec"]["nodeName"].is_null()) {
-                self.remove(CLAIMS, &claim);
-                self.agents.lose(pod);
-                self.renew_dedicated_node(pod);
+                self.release_volume(pod);
             }
+        }
+    }
+
+    /// Removes the claim of a pod. A retained volume is bound to a new claim, and any other one is deleted.
+    fn release_volume(&mut self, pod: &str) {
+        let name = claim_name(pod);
+        let mut claim = self.remove(CLAIMS, &name).unwrap();
+        let volume = claim["spec"]["volumeName"].as_str();
+        if volume.is_some_and(|volume| self.nodes.retained.remove(volume)) {
+            let metadata = json!({"deletionTimestamp": null, "finalizers": null});
+            super::merge(&mut claim["metadata"], &metadata);
+            self.store(CLAIMS, &name, claim);
+        } else {
+            self.agents.lose(pod);
+            self.renew_dedicated_node(pod);
         }
     }
 }

@@ -1,5 +1,5 @@
-//! A seeded simulation of valid edits on a healthy Kubernetes, with drains, late nodes, temporary outages, and objects that are
-//! applied in any order.
+//! A seeded simulation of valid edits on a healthy Kubernetes, with drains, late nodes, autoscalers, temporary outages, and objects
+//! that are applied in any order.
 //!
 //! It checks that no resource is ever `Stalled`, that the operator never causes a loss of quorum, and that each edit takes effect
 //! in bounded time. In the end, the objects must equal those of a fresh installation. The checks use only what a user can see.
@@ -7,6 +7,7 @@
 mod chart;
 mod days;
 mod fields;
+mod mishaps;
 mod outcome;
 mod script;
 
@@ -39,7 +40,10 @@ impl Simulator for Simulation {
             Some(spec) => Days::new(settled(spec.clone()).await, script.reaction_seconds),
             None => Days::empty(script.reaction_seconds),
         };
-        days.runner.note(&format!("{:?}", script.features));
+        script.site.build(&mut days.platform.world());
+        days.runner.check_copies();
+        days.runner
+            .note(&format!("{:?} {:?}", script.features, script.site));
         Simulation { script, days }
     }
 

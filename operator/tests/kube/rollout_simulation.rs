@@ -20,7 +20,7 @@ use crate::rollback::{
 };
 use crate::rollout::{replace_at_once, revert};
 use crate::security::{annotate, rest, unprotected};
-use crate::simulator::{self, Random, Runner, Simulator};
+use crate::simulator::{self, Random, Runner, Simulator, Site};
 use crate::timeline::Timeline;
 use edits::{Edit, Effect, LATE_SECONDS};
 
@@ -33,6 +33,9 @@ const FOUND: [u64; 21] = [
     20, 810, 5089, 29, 63, 85, 174, 196, 364, 436, 684, 881, 966, 997, 1056, 1060, 1185, 1626,
     1696, 1751, 1813,
 ];
+
+/// Further seeds that `tests/simulation/bugs` needs. These and [`FOUND`] run on the default site, as when they were found.
+const PINNED: [u64; 2] = [7, 15];
 
 const ROTATE_TOKEN: &str = "consulcluster.dev/rotate-token";
 
@@ -72,6 +75,7 @@ struct Setting {
     deadline_seconds: i64,
     load_seconds: i64,
     kubelet_delay: usize,
+    site: Site,
 }
 
 impl Setting {
@@ -86,6 +90,12 @@ impl Setting {
             2 | 3 => (3, 2),
             _ => (3, 0),
         };
+        let mut site = Site::default();
+        if !FOUND.contains(&seed) && !PINNED.contains(&seed) {
+            site = Site::draw(&mut Random::second(seed));
+            // Some edits select a spare node, which only exists if each pod has a node of its own.
+            site.nodes = 0;
+        }
         let harms = [Harm::None, Harm::Restarts, Harm::LostNode];
         Setting {
             shape: Shape {
@@ -108,6 +118,7 @@ impl Setting {
             deadline_seconds: random.pick(&[60, 60, DEFAULT_DEADLINE_SECONDS]),
             load_seconds: if random.below(12) == 0 { 70 } else { 0 },
             kubelet_delay: random.pick(&[0, 2]),
+            site,
         }
     }
 
@@ -202,6 +213,7 @@ impl Simulator for Simulation {
         world.kubelet_delay = setting.kubelet_delay;
         world.load_seconds = setting.load_seconds;
         world.probes_at_once = true;
+        setting.site.build(&mut world);
         let mut policy = json!({
                     "checkImage": setting.checks,
                     "minReadySeconds": setting.min_ready_seconds,
@@ -231,6 +243,7 @@ impl Simulator for Simulation {
 
     async fn play(&mut self) {
         self.timeline.note(&format!("{:?}", self.setting));
+        self.timeline.runner.check_copies();
         if self.old_token.is_some() {
             rounds(&self.platform, self.random.below(12)).await;
         }

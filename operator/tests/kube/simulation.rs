@@ -3,8 +3,8 @@
 use operator::plan::Step;
 use serde_json::json;
 
-use crate::fake_kube::{CUTS, Cut, FakeKube, Reconciled, STALE_TURNS_MAX, TYPO};
-use crate::simulator::{self, Random, Runner, Simulator};
+use crate::fake_kube::{CUTS, Cut, FakeKube, Reconciled, STALE_TURNS_MAX, TYPO, World};
+use crate::simulator::{self, Random, Runner, Simulator, Site};
 
 /// Seeds of an ordinary run.
 const SEEDS: u64 = 12;
@@ -14,6 +14,9 @@ const FOUND: [u64; 7] = [143, 374, 549, 1059, 1204, 1625, 1820];
 const FOUND_WITH_RACES: [u64; 12] = [
     62, 378, 634, 831, 1706, 1790, 3394, 3431, 3454, 4073, 4234, 4657,
 ];
+
+/// Further seeds that `tests/simulation/bugs` needs. These and the found ones run without [`Run::mistakes`].
+const PINNED: [u64; 4] = [0, 3, 7, 628];
 
 /// Number of seeds from which a run is expected to include every kind of fault.
 const SEEDS_WITH_ALL_FAULTS: usize = 60;
@@ -50,6 +53,8 @@ enum Fault {
     StaleLook,
     OperatorReplaced,
     SecondOperator,
+    /// See [`Run::mistakes`].
+    ClaimsDeleted,
 }
 
 const FAULTS: [Fault; 19] = [
@@ -74,6 +79,14 @@ const FAULTS: [Fault; 19] = [
     Fault::SecondOperator,
 ];
 
+/// Faults that may stop a pod without the consent of the operator, and so destroy the data on a deleted claim.
+const BYPASSES: [Fault; 4] = [
+    Fault::PodDeleted,
+    Fault::AllPodsDeleted,
+    Fault::ScaledByHand,
+    Fault::SetEdited,
+];
+
 struct Run {
     platform: FakeKube,
     random: Random,
@@ -82,6 +95,8 @@ struct Run {
     hibernations: Option<Random>,
     /// A separate generator for a late kubelet, spec errors, lost addresses and operator downtime.
     races: Option<Random>,
+    /// A separate generator for the site, and for claims that are deleted by mistake.
+    mistakes: Option<Random>,
     /// Whether the agents' file may have been written without a check, because it was deleted or nothing was formed.
     is_unchecked: bool,
     /// Whether a manual scale-down is about to delete pods that the next reconcile still sees.
@@ -114,11 +129,24 @@ impl Simulator for Run {
                 world.change("tls", json!({"mode": "Disabled"}));
             }
         }
+
+        let mut runner = Runner::new(&platform);
+        runner.check_copies();
+        let is_pinned = [&FOUND[..], &FOUND_WITH_RACES, &PINNED]
+            .concat()
+            .contains(&seed);
+        let mut mistakes = (!is_pinned).then(|| Random::second(seed));
+        if let Some(random) = &mut mistakes {
+            let site = Site::draw(random);
+            site.build(&mut platform.world());
+            runner.note(&format!("{site:?}"));
+        }
         Run {
             races,
+            mistakes,
             is_unchecked: false,
             is_scaled_by_hand: false,
-            runner: Runner::new(&platform),
+            runner,
             platform,
             random,
             hibernations: (!FOUND.contains(&seed)).then_some(Random(!seed)),
@@ -136,6 +164,7 @@ impl Simulator for Run {
             self.strike();
             self.hibernate_or_wake();
             self.race();
+            self.delete_claims().await;
         }
         self.calm().await;
 
@@ -271,6 +300,46 @@ impl Run {
         }
     }
 
+    /// Sometimes deletes the claims of one, several or all servers, while their pods run.
+    async fn delete_claims(&mut self) {
+        let Some(random) = &mut self.mistakes else {
+            return;
+        };
+        let first = random.below(self.servers);
+        let count = random.pick(&[1, 1, 2, self.servers]).min(self.servers);
+        if random.below(3) > 0 || !self.platform.world().sees_all() {
+            return;
+        }
+
+        // The controllers first carry out what has been done by hand.
+        self.round().await;
+        {
+            let mut world = self.platform.world();
+            let pods = (first..first + count).map(|number| number % self.servers);
+            let pods: Vec<String> = pods.map(|number| format!("demo-server-{number}")).collect();
+            let is_settled =
+                |pod: &serde_json::Value| pod["metadata"]["deletionTimestamp"].is_null();
+            if !world.condition("Bootstrapped").starts_with("True")
+                || !world.list("pods").all(is_settled)
+                || !pods.iter().all(|pod| world.agents.runs(pod))
+            {
+                return;
+            }
+            pods.iter().for_each(|pod| world.delete_claim(pod));
+        }
+        self.record(Fault::ClaimsDeleted, format!("{count} from {first} on"));
+
+        // No operator could act on a deletion that a stale read hides.
+        for _ in 0..STALE_TURNS_MAX {
+            self.round().await;
+        }
+    }
+
+    /// Whether a pod that is not stopping has a deleted claim.
+    fn has_deleted_claim(&self) -> bool {
+        !endangered(&self.platform.world()).is_empty()
+    }
+
     /// Sometimes sets or removes `spec.hibernate`.
     fn hibernate_or_wake(&mut self) {
         let Some(random) = &mut self.hibernations else {
@@ -286,6 +355,9 @@ impl Run {
 
     fn apply(&mut self, fault: Fault, number: usize) -> bool {
         let pod = format!("demo-server-{number}");
+        if BYPASSES.contains(&fault) && self.has_deleted_claim() {
+            return false;
+        }
         match fault {
             Fault::CallCut(cut) => {
                 let after = self.random.below(8);
@@ -331,6 +403,7 @@ impl Run {
                 return self.meddle(fault);
             }
             Fault::Hibernated
+            | Fault::ClaimsDeleted
             | Fault::Typo
             | Fault::OperatorAway
             | Fault::ScaledDown
@@ -369,7 +442,15 @@ impl Run {
                     .collect();
                 names.iter().for_each(|name| world.terminate(name, false));
             }
-            Fault::Drained => return world.drain(pod),
+            Fault::Drained => {
+                let is_last_copy = world.is_claim_deleted(pod) && world.agents.needs_disk(pod);
+                let is_drained = world.drain(pod);
+                assert!(
+                    !(is_drained && is_last_copy),
+                    "a drain destroys the data of {pod}"
+                );
+                return is_drained;
+            }
             // Disks that the quorum needs are not deleted here.
             Fault::VolumeLost if is_spared => world.delete_with_volume(pod),
             Fault::StrangersData if is_spared => world.agents.stranger(pod),
@@ -415,10 +496,36 @@ impl Run {
 
     /// Does what the condition asks an administrator to do.
     fn person(&mut self) {
+        if self.save_claim() {
+            return;
+        }
         if let Some((field, value)) = self.remedy() {
             self.runner.note(&format!("a person sets {field}: {value}"));
             self.change(field, value);
         }
+    }
+
+    /// Follows the advice for a deleted claim, one pod at a time. False if there is none.
+    fn save_claim(&mut self) -> bool {
+        let mut world = self.platform.world();
+        let advice = ["ClaimsIntact", "Reconciling", "Stalled"].map(|kind| world.condition(kind));
+        let advice = advice.join("\n");
+        let pods = endangered(&world);
+        let is_named = |pod: &&String| advice.contains(&format!("data-{pod}"));
+        let Some(pod) = pods.iter().find(is_named) else {
+            return false;
+        };
+
+        if advice.contains("kubectl patch pv") {
+            world.retain_volume(pod);
+        } else {
+            assert!(!world.agents.needs_disk(pod), "{pod} is needed: {advice}");
+        }
+        world.terminate(pod, false);
+        drop(world);
+
+        self.runner.note(&format!("a person deletes {pod}"));
+        true
     }
 
     /// The field of the spec that the condition asks to change, and its new value.
@@ -482,6 +589,17 @@ impl Run {
         }
         panic!("the cluster does not converge");
     }
+}
+
+/// The servers that have a deleted claim, and are not stopping.
+fn endangered(world: &World) -> Vec<String> {
+    let staying = world
+        .list("pods")
+        .filter(|pod| pod["metadata"]["deletionTimestamp"].is_null());
+    staying
+        .map(|pod| pod["metadata"]["name"].as_str().unwrap().to_owned())
+        .filter(|pod| world.is_claim_deleted(pod))
+        .collect()
 }
 
 /// A separate test, so that it runs in parallel with the next one.

@@ -2,8 +2,10 @@
 //!
 //! `SEEDS=N` runs N seeds, from `FIRST` on. `SEED=N` runs one seed and prints its log.
 
+mod copies;
 mod random;
 mod runner;
+mod site;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -13,6 +15,7 @@ use parking_lot::Mutex;
 
 pub(crate) use random::Random;
 pub(crate) use runner::{Counts, Runner};
+pub(crate) use site::Site;
 
 /// A simulation in which a seed decides everything.
 pub(crate) trait Simulator: Sized {

@@ -45,7 +45,9 @@ pub(super) struct Days {
     /// Pods that a drain has yet to evict, and by how many seconds their next nodes are late.
     drains: BTreeMap<String, i64>,
     /// Failures to inject once the cluster can spare a server, each with a number that selects the server.
-    mishaps: Vec<(usize, Mishap)>,
+    pub(super) mishaps: Vec<(usize, Mishap)>,
+    /// The server whose deleted claim the administrator knows of.
+    pub(super) noticed_claim: Option<String>,
     /// The applied resources by name, with the time of their next reconcile.
     resources: BTreeMap<&'static str, (Resource, Timestamp)>,
     quorum: Quorum,
@@ -128,6 +130,7 @@ impl Days {
             last_progress: 0,
             drains: BTreeMap::new(),
             mishaps: Vec::new(),
+            noticed_claim: None,
             resources: BTreeMap::new(),
             quorum: Quorum::Awaited,
         }
@@ -144,6 +147,7 @@ impl Days {
             self.act();
             self.drain();
             self.strike();
+            self.follow_advice();
             self.reconcile_resources().await;
             if self.starts_reconcile() {
                 self.reconcile_cluster().await;
@@ -279,6 +283,14 @@ impl Days {
             }
             Action::FailNextTransfer => self.platform.world().fails_next_transfer = true,
             Action::Mishap { choice, mishap } => self.mishaps.push((choice, mishap)),
+            Action::Consolidate {
+                autoscaler,
+                choice,
+                late_seconds,
+            } => self.consolidate(autoscaler, choice, late_seconds),
+            Action::AddNodeLike(node) => drop(self.platform.world().add_node_like(&node)),
+            Action::RemoveNode(node) => self.platform.world().remove_node(&node),
+            Action::NoticeClaim(server) => self.noticed_claim = Some(server),
         }
     }
 
@@ -321,34 +333,16 @@ impl Days {
         }
     }
 
-    /// Injects the next failure of a server, unless another server is down or stopping: two failures would break the quorum.
-    fn strike(&mut self) {
-        if self.mishaps.is_empty() || self.second() >= DISTURBED_SECONDS_MAX {
-            return;
-        }
-        let mut world = self.platform.world();
-        let is_stopping = |pod: &Value| !pod["metadata"]["deletionTimestamp"].is_null();
-        let is_formed = condition(world.cluster(), "Bootstrapped")["status"] == "True";
-        if !is_formed || !world.can_spare_server() || world.list("pods").any(is_stopping) {
-            return;
-        }
+    /// Adds an action to the agenda. Like every disturbance, it happens by [`DISTURBED_SECONDS_MAX`].
+    pub(super) fn schedule(&mut self, delay_seconds: i64, action: Action) {
+        let second = (self.second() + delay_seconds).min(DISTURBED_SECONDS_MAX);
+        let index = self.agenda.partition_point(|(due, _)| *due <= second);
+        self.agenda.insert(index, (second, action));
+        self.disturbed_until = self.disturbed_until.max(second);
+    }
 
-        let (choice, mishap) = self.mishaps.remove(0);
-        let server = format!("demo-server-{}", choice % world.agents.voters_anywhere());
-        match mishap {
-            Mishap::UnreachableNode { volumes_move } => {
-                world.nodes.volumes_move = volumes_move;
-                world.lose_node(&server);
-            }
-            Mishap::DeletedNode { volumes_move } => {
-                world.nodes.volumes_move = volumes_move;
-                world.delete_node(&server);
-            }
-            Mishap::DamagedVolume => world.agents.heal(&server),
-        }
-        drop(world);
-
-        self.note(&format!("{server}: {mishap:?}"));
+    /// Records that the cluster was disturbed just now.
+    pub(super) fn disturb(&mut self) {
         self.disturbed_until = self.disturbed_until.max(self.second());
         self.operator.wake();
     }

@@ -46,7 +46,7 @@ ConsulCluster:
     clientPods.hostPath: [/var/lib/consul]
     clientPods.maxUnavailable: [2, "25%"]
     clientPods.hostPorts: [true]
-    clientPods.nodeSelector: [{pool: apps}]
+    clientPods.nodeSelector: [{apps: "true"}]
     clientPods.priorityClassName: [missing]
     clientPods.resources: [&small {requests: {cpu: 50m, memory: 64Mi}}]
     clientPods.storage: [{size: 2Gi, storageClassName: fast}]
@@ -109,7 +109,7 @@ ConsulCluster:
       - {requests: {cpu: "1", memory: 1Gi}, limits: {memory: 1Gi}}
       - {}
     serverPods.config: [{log_level: ERROR}, {enable_debug: true}]
-    serverPods.nodeSelector: [{pool: servers}]
+    serverPods.nodeSelector: [{servers: "true"}]
     serverPods.priorityClassName: [missing]
     serverPods.tolerations: [[{key: servers, operator: Exists}]]
     servers: [1, 3, 5]

@@ -17,6 +17,10 @@ const UNIQUE: &[&str] = &[
     "resourceVersion",
     "status",
     "uid",
+    // The scheduler, the provisioner and a webhook assign these.
+    "readinessGates",
+    "volume.kubernetes.io/selected-node",
+    "volumeName",
     // Consul assigns these, or replaces them.
     "AccessorID",
     "CreateTime",
@@ -41,6 +45,7 @@ const HISTORIC: &[&str] = &[
     // The operator's records of earlier revisions, restarts and security features.
     "consulcluster.dev/ca-changed",
     "consulcluster.dev/checked",
+    "consulcluster.dev/dns-baseline",
     "consulcluster.dev/reload",
     "consulcluster.dev/resizable-revisions",
     "consulcluster.dev/stages",
@@ -110,6 +115,9 @@ impl Outcome {
                     self.add(format!("{path} {index}"), item);
                 }
             }
+            _ if path.starts_with("pods/") && path.ends_with(" nodeName") => {}
+            // The operator's own required terms follow `spec.recovery` with the next revision. No edit sets others.
+            _ if path.contains(" podAntiAffinity requiredDuring") => {}
             // The cloud chooses the addresses of load balancers, and those of removed servers stay.
             _ if path.starts_with("configmaps/demo-addresses data ") => {}
             _ if path.starts_with("secrets/") && path.contains(" data ") => {

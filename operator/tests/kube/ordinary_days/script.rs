@@ -4,9 +4,9 @@ use serde_json::{Value, json};
 
 use super::chart::{self, Dependency, Resource};
 use super::fields::{CLUSTER, Edit, is_valid_change};
-use crate::fake_kube::Outage;
+use crate::fake_kube::{Autoscaler, Outage};
 use crate::security::unprotected;
-use crate::simulator::Random;
+use crate::simulator::{Random, Site};
 
 /// Every disturbance of a day ends by this second, and the next day begins with a steady cluster. So the delays of one pod cannot
 /// add up to the deadline of 600 s, after which `Stalled` would be correct.
@@ -46,8 +46,12 @@ pub(super) enum Feature {
     /// The node of a server is lost for good. The spec allows to replace the server.
     LostNodes,
     DamagedVolumes,
+    /// Somebody deletes the claim of one server by mistake.
+    DeletedClaims,
+    Autoscalers,
 }
 
+/// The features that the first stream of a seed enables.
 const FEATURES: [Feature; 14] = [
     Feature::Installation,
     Feature::ConsulObjects,
@@ -91,14 +95,25 @@ pub(super) enum Action {
         choice: usize,
         mishap: Mishap,
     },
+    /// An autoscaler tries to remove the node that `choice` selects. The next node for pending pods is late.
+    Consolidate {
+        autoscaler: Autoscaler,
+        choice: usize,
+        late_seconds: i64,
+    },
+    AddNodeLike(String),
+    RemoveNode(String),
+    /// The administrator learns that the claim of this server is being deleted.
+    NoticeClaim(String),
 }
 
-/// A failure of one server that needs no manual intervention.
+/// A failure of one server that the other servers can make up for.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Mishap {
     UnreachableNode { volumes_move: bool },
     DeletedNode { volumes_move: bool },
     DamagedVolume,
+    DeletedClaim { unnoticed_seconds: i64 },
 }
 
 /// The actions between two steady states.
@@ -121,6 +136,7 @@ pub(super) struct Chart {
 
 pub(super) struct Script {
     pub(super) features: Vec<Feature>,
+    pub(super) site: Site,
     /// The spec of the cluster that runs before the first day. None for an installation.
     pub(super) formed: Option<Value>,
     /// The shortest time between two reconciles of the cluster.
@@ -167,13 +183,18 @@ impl Script {
             edited: Vec::new(),
             day: Day::default(),
         };
-        let days = author.days();
+        let mut days = author.days();
+        let reaction_seconds = author.random.pick(&[1, 3, 6]);
+
+        author.random = Random::second(seed);
+        let site = author.add_site(&mut days);
 
         let is_formed = !author.has(Feature::Installation);
         Script {
             formed: is_formed.then_some(author.first_spec),
             features: author.features,
-            reaction_seconds: author.random.pick(&[1, 3, 6]),
+            site,
+            reaction_seconds,
             days,
             chart: author.chart,
         }
@@ -345,9 +366,35 @@ impl Author {
         }
     }
 
-    /// Adds the disturbances, and starts the next day.
+    /// Draws the site, and adds the disturbances that concern its nodes and claims to the finished days.
+    fn add_site(&mut self, days: &mut [Day]) -> Site {
+        let mut site = Site::draw(&mut self.random);
+        // The operator replaces no client whose local volume is lost.
+        let stores_clients = |(_, action): &(i64, Action)| matches!(action, Action::ApplyCluster(spec) if !spec["clientPods"]["storage"].is_null());
+        site.volumes_move |= days.iter().flat_map(|day| &day.actions).any(stores_clients);
+
+        let mut features = Vec::new();
+        if self.random.below(4) == 0 {
+            features.push(Feature::DeletedClaims);
+        }
+        if site.nodes > 0 && self.random.below(2) == 0 {
+            features.push(Feature::Autoscalers);
+        }
+        for day in days {
+            let added = self.disturb_day(&features);
+            day.actions.extend(added.actions);
+        }
+        self.features.extend(features);
+        site
+    }
+
     fn finish_day(&mut self) -> Day {
-        for feature in self.features.clone() {
+        self.disturb_day(&self.features.clone())
+    }
+
+    /// Adds the disturbances of these features, and starts the next day.
+    fn disturb_day(&mut self, features: &[Feature]) -> Day {
+        for &feature in features {
             for _ in 0..self.random.pick(&[0, 1, 1, 2]) {
                 if let Some(action) = self.draw_disturbance(feature) {
                     let second = self.random.pick(&BEGINNINGS);
@@ -396,6 +443,19 @@ impl Author {
             Feature::DamagedVolumes => Action::Mishap {
                 choice: self.random.below(1000),
                 mishap: Mishap::DamagedVolume,
+            },
+            Feature::DeletedClaims => Action::Mishap {
+                choice: self.random.below(1000),
+                mishap: Mishap::DeletedClaim {
+                    unnoticed_seconds: seconds,
+                },
+            },
+            Feature::Autoscalers => Action::Consolidate {
+                autoscaler: self
+                    .random
+                    .pick(&[Autoscaler::Karpenter, Autoscaler::ClusterAutoscaler]),
+                choice: self.random.below(1000),
+                late_seconds: seconds,
             },
             Feature::Installation
             | Feature::ConsulObjects

@@ -4,6 +4,11 @@
 pub(crate) struct Random(pub(crate) u64);
 
 impl Random {
+    /// A second stream of a seed, for nodes and claims. Drawing from it leaves the seed's other draws as they are.
+    pub(crate) fn second(seed: u64) -> Self {
+        Random(seed.rotate_left(16) ^ 0x5eed)
+    }
+
     fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;

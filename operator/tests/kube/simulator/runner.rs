@@ -6,6 +6,7 @@ use std::fmt;
 use k8s_openapi::jiff::Timestamp;
 use operator::controller::Worker;
 
+use super::copies::{Before, Copies};
 use crate::fake_kube::{FakeKube, Reconciled};
 
 /// Number of write requests at the end of a log.
@@ -20,6 +21,7 @@ pub(crate) struct Runner {
     /// The last line about each subject, without digits.
     told: BTreeMap<&'static str, String>,
     counts: Counts,
+    copies: Option<Copies>,
 }
 
 /// How often each kind of event has happened.
@@ -55,7 +57,13 @@ impl Runner {
             lines: Vec::new(),
             told: BTreeMap::new(),
             counts: Counts::default(),
+            copies: None,
         }
+    }
+
+    /// Checks rule 30 in every further round. Scripted tests do without, because they destroy data on purpose.
+    pub(crate) fn check_copies(&mut self) {
+        self.copies = Some(Copies::default());
     }
 
     /// The operator that [`Runner::round`] runs.
@@ -74,11 +82,16 @@ impl Runner {
 
     /// A round of the first or the second operator.
     pub(crate) async fn round_of(&mut self, active: usize) -> Reconciled {
+        let before = Before::of(&self.platform.world());
         let [operator, other] = [active, 1 - active].map(|index| &self.operators[index]);
         let reconciled = self.platform.round_beside(operator, other).await;
         self.count("reconciles");
         self.note_change(["A", "B"][active], &format!("{reconciled:?}"));
 
+        if let Some(copies) = &mut self.copies {
+            let events = copies.check(&before, &self.platform.world(), &reconciled);
+            events.into_iter().for_each(|event| self.count(event));
+        }
         if reconciled == Reconciled::Died {
             self.operators[active] = self.platform.operator();
         }
