@@ -58,6 +58,7 @@ pub(super) fn collect(
     });
 
     Facts {
+        role,
         now: state.observed.now,
         good: workload.good.clone(),
         change: Change {

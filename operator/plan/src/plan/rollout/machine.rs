@@ -44,8 +44,8 @@ use std::time::Duration;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use super::Revision;
 use super::health::{Health, Member, Presence};
+use super::{Revision, Role};
 use crate::observe::Crash;
 use progress::Outcome;
 pub use progress::Progress;
@@ -107,7 +107,7 @@ pub enum State {
     /// The change has failed its check. The interrupted agent is rolled back once the last good revision has passed its own
     /// check. Agents that were successfully updated to an earlier edit of the spec keep that edit.
     Refused {
-        /// As in `Checking`.
+        /// As in `Checking`, or a node agent that an earlier edit has broken since.
         interrupted: Option<String>,
     },
     /// The agents get the change one at a time.
@@ -194,6 +194,8 @@ pub enum Check {
 /// Everything that the machine knows about one role, at one moment.
 #[derive(Debug, Clone)]
 pub struct Facts {
+    /// The role of the members.
+    pub role: Role,
     /// The time of the observation.
     pub now: Timestamp,
     /// The last revision with which all agents have worked.
@@ -309,7 +311,7 @@ impl Rollout {
                 Check::Pending => self.state.clone(),
                 Check::Passed => State::Updating(Progress::begin(interrupted.as_deref(), facts)),
                 Check::Failed(_) => State::Refused {
-                    interrupted: interrupted.clone(),
+                    interrupted: interrupted.clone().or_else(|| broken_node_agent(facts)),
                 },
             },
             State::Updating(progress) => self.update(progress, facts),
@@ -392,6 +394,19 @@ impl Rollout {
             },
         }
     }
+}
+
+/// A node agent that cannot start with the template of an earlier edit. Kubernetes keeps replacing pods after an update was
+/// interrupted, so this agent may never have had a turn.
+fn broken_node_agent(facts: &Facts) -> Option<String> {
+    if facts.role != Role::NodeAgents {
+        return None;
+    }
+
+    let mut members = facts.members.iter();
+    let broken =
+        members.find(|member| member.health.cannot_start() && !facts.has_good_template(member))?;
+    Some(broken.name.clone())
 }
 
 /// Whether the rollback starts without a passed check, because the quorum needs the failed server. The target of every agent

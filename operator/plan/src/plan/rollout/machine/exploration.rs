@@ -94,11 +94,10 @@ fn clients_and_node_agents_only_get_changes_that_work_on_the_servers() {
 }
 
 #[test]
-fn a_bad_client_template_is_undone_whatever_edit_follows() {
+fn rollouts_of_clients_terminate_after_a_second_edit_at_any_moment() {
     for role in CLIENT_ROLES {
-        for second in CHANGES.into_iter().chain([Edit::Original]) {
-            let world = World::with_clients(role, Edit::BadClientTemplate, Faults::AtMost(0));
-            explore(world.with_second_edit(second));
+        for (first, second) in pairs(&client_changes()) {
+            explore(World::with_clients(role, first, Faults::AtMost(0)).with_second_edit(second));
         }
     }
 }
@@ -113,7 +112,7 @@ fn rollouts_terminate_after_a_second_edit_at_any_moment() {
 
 #[test]
 #[ignore = "takes a minute; `make soak` runs it"]
-fn rollouts_of_clients_terminate_after_a_second_edit_at_any_moment() {
+fn rollouts_of_clients_terminate_after_a_second_edit_a_fault_and_pauses() {
     for role in CLIENT_ROLES {
         for (first, second) in pairs(&client_changes()) {
             let world = World::with_clients(role, first, Faults::AtMost(1));

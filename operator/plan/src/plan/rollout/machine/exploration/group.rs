@@ -148,6 +148,7 @@ impl Group {
         let observed = agents.filter(|(agent, _)| is_observed(agent));
 
         Facts {
+            role: self.role,
             now: NOW,
             good: Revision {
                 template: self.good.template().to_owned(),
