@@ -104,6 +104,10 @@ spec:
     port: 8500
     targetPort: 8500
     protocol: TCP
+  sessionAffinity: ClientIP
+  sessionAffinityConfig:
+    clientIP:
+      timeoutSeconds: 86400
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -331,6 +335,8 @@ metadata:
     uid: 8e2c3f8a-1f6a-4d59-a8a0-3a3f7f7b2c11
     controller: true
     blockOwnerDeletion: true
+  annotations:
+    consulcluster.dev/dns-baseline: 'false'
 spec:
   serviceName: demo-server
   replicas: 1
@@ -350,6 +356,7 @@ spec:
         consulcluster.dev/revision: a5e64b8bf3
       annotations:
         note: b
+        consulcluster.dev/dns-baseline: 'false'
     spec:
       serviceAccountName: demo
       automountServiceAccountToken: false
@@ -368,6 +375,7 @@ spec:
         image: example.org/agent:2
         args:
         - agent
+        - -hcl=addresses { dns = "127.0.0.1" }
         - -server
         - -bootstrap
         - -bootstrap-permit=AGENT_BOOTSTRAP_PERMIT=8e2c3f8a-1f6a-4d59-a8a0-3a3f7f7b2c11-$(POD_NUMBER)
@@ -540,6 +548,7 @@ metadata:
     blockOwnerDeletion: true
   annotations:
     consulcluster.dev/resizable-revisions: 103b132387 a5e64b8bf3
+    consulcluster.dev/dns-baseline: 'false'
 spec:
   serviceName: demo-server
   replicas: 3
@@ -560,6 +569,7 @@ spec:
         consulcluster.dev/revision: a5e64b8bf3
       annotations:
         note: b
+        consulcluster.dev/dns-baseline: 'false'
     spec:
       serviceAccountName: demo
       automountServiceAccountToken: false
@@ -578,6 +588,7 @@ spec:
         image: example.org/agent:2
         args:
         - agent
+        - -hcl=addresses { dns = "127.0.0.1" }
         - -server
         - -node=node-server-$(POD_NUMBER)
         - -bind=0.0.0.0
@@ -766,6 +777,8 @@ metadata:
     uid: 8e2c3f8a-1f6a-4d59-a8a0-3a3f7f7b2c11
     controller: true
     blockOwnerDeletion: true
+  annotations:
+    consulcluster.dev/dns-baseline: 'false'
 spec:
   serviceName: demo-server
   replicas: 2
@@ -785,6 +798,8 @@ spec:
         consulcluster.dev/revision: fad85857c6
       annotations:
         note: b
+        cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: data
+        consulcluster.dev/dns-baseline: 'false'
     spec:
       serviceAccountName: demo
       automountServiceAccountToken: false
@@ -803,6 +818,7 @@ spec:
         image: example.org/agent:2
         args:
         - agent
+        - -hcl=addresses { dns = "127.0.0.1" }
         - -node=node-client-$(POD_NUMBER)
         - -bind=0.0.0.0
         - -advertise=$(POD_IP)
@@ -942,6 +958,8 @@ metadata:
     uid: 8e2c3f8a-1f6a-4d59-a8a0-3a3f7f7b2c11
     controller: true
     blockOwnerDeletion: true
+  annotations:
+    consulcluster.dev/dns-baseline: 'false'
 spec:
   selector:
     matchLabels:
@@ -959,6 +977,7 @@ spec:
         consulcluster.dev/revision: 56f15162d9
       annotations:
         note: b
+        consulcluster.dev/dns-baseline: 'false'
     spec:
       serviceAccountName: demo
       automountServiceAccountToken: false
@@ -977,6 +996,7 @@ spec:
         image: example.org/agent:2
         args:
         - agent
+        - -hcl=addresses { dns = "127.0.0.1" }
         - -node=node-client-$(HOST_NAME)
         - -bind=0.0.0.0
         - -advertise=$(POD_IP)

@@ -104,6 +104,10 @@ spec:
     port: 8500
     targetPort: 8500
     protocol: TCP
+  sessionAffinity: ClientIP
+  sessionAffinityConfig:
+    clientIP:
+      timeoutSeconds: 86400
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -191,6 +195,8 @@ metadata:
     uid: 8e2c3f8a-1f6a-4d59-a8a0-3a3f7f7b2c11
     controller: true
     blockOwnerDeletion: true
+  annotations:
+    consulcluster.dev/dns-baseline: 'false'
 spec:
   serviceName: demo-server
   replicas: 1
@@ -207,7 +213,8 @@ spec:
         consulcluster.dev/cluster: demo
         consulcluster.dev/role: server
         consulcluster.dev/revision: 2882c41384
-      annotations: {}
+      annotations:
+        consulcluster.dev/dns-baseline: 'false'
     spec:
       serviceAccountName: demo
       automountServiceAccountToken: false
@@ -225,6 +232,7 @@ spec:
         image: example.org/agent:1
         args:
         - agent
+        - -hcl=addresses { dns = "127.0.0.1" }
         - -server
         - -bootstrap
         - -bootstrap-permit=AGENT_BOOTSTRAP_PERMIT=8e2c3f8a-1f6a-4d59-a8a0-3a3f7f7b2c11-$(POD_NUMBER)
@@ -374,6 +382,8 @@ metadata:
     uid: 8e2c3f8a-1f6a-4d59-a8a0-3a3f7f7b2c11
     controller: true
     blockOwnerDeletion: true
+  annotations:
+    consulcluster.dev/dns-baseline: 'false'
 spec:
   serviceName: demo-server
   replicas: 3
@@ -391,7 +401,8 @@ spec:
         consulcluster.dev/role: server
         consulcluster.dev/serves: 'true'
         consulcluster.dev/revision: 2882c41384
-      annotations: {}
+      annotations:
+        consulcluster.dev/dns-baseline: 'false'
     spec:
       serviceAccountName: demo
       automountServiceAccountToken: false
@@ -409,6 +420,7 @@ spec:
         image: example.org/agent:1
         args:
         - agent
+        - -hcl=addresses { dns = "127.0.0.1" }
         - -server
         - -node=demo-server-$(POD_NUMBER)
         - -bind=0.0.0.0

@@ -359,6 +359,8 @@ metadata:
     uid: 8e2c3f8a-1f6a-4d59-a8a0-3a3f7f7b2c11
     controller: true
     blockOwnerDeletion: true
+  annotations:
+    consulcluster.dev/dns-baseline: 'true'
 spec:
   serviceName: demo-server
   replicas: 1
@@ -375,7 +377,8 @@ spec:
         consulcluster.dev/cluster: demo
         consulcluster.dev/role: server
         consulcluster.dev/revision: 116eb44d9a
-      annotations: {}
+      annotations:
+        consulcluster.dev/dns-baseline: 'true'
     spec:
       serviceAccountName: consul
       automountServiceAccountToken: false
@@ -566,6 +569,8 @@ metadata:
     uid: 8e2c3f8a-1f6a-4d59-a8a0-3a3f7f7b2c11
     controller: true
     blockOwnerDeletion: true
+  annotations:
+    consulcluster.dev/dns-baseline: 'true'
 spec:
   serviceName: demo-server
   replicas: 3
@@ -583,7 +588,8 @@ spec:
         consulcluster.dev/role: server
         consulcluster.dev/serves: 'true'
         consulcluster.dev/revision: 116eb44d9a
-      annotations: {}
+      annotations:
+        consulcluster.dev/dns-baseline: 'true'
     spec:
       serviceAccountName: consul
       automountServiceAccountToken: false
@@ -792,6 +798,8 @@ metadata:
     uid: 8e2c3f8a-1f6a-4d59-a8a0-3a3f7f7b2c11
     controller: true
     blockOwnerDeletion: true
+  annotations:
+    consulcluster.dev/dns-baseline: 'true'
 spec:
   serviceName: demo-server
   replicas: 1
@@ -808,7 +816,9 @@ spec:
         consulcluster.dev/cluster: demo
         consulcluster.dev/role: client
         consulcluster.dev/revision: ad14e79471
-      annotations: {}
+      annotations:
+        cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: data
+        consulcluster.dev/dns-baseline: 'true'
     spec:
       serviceAccountName: consul
       automountServiceAccountToken: false
@@ -979,6 +989,8 @@ metadata:
     uid: 8e2c3f8a-1f6a-4d59-a8a0-3a3f7f7b2c11
     controller: true
     blockOwnerDeletion: true
+  annotations:
+    consulcluster.dev/dns-baseline: 'true'
 spec:
   selector:
     matchLabels:
@@ -993,7 +1005,8 @@ spec:
         consulcluster.dev/cluster: demo
         consulcluster.dev/role: client-agent
         consulcluster.dev/revision: 0e2ceffa10
-      annotations: {}
+      annotations:
+        consulcluster.dev/dns-baseline: 'true'
     spec:
       serviceAccountName: consul
       automountServiceAccountToken: false

@@ -104,6 +104,10 @@ spec:
     port: 8501
     targetPort: 8501
     protocol: TCP
+  sessionAffinity: ClientIP
+  sessionAffinityConfig:
+    clientIP:
+      timeoutSeconds: 86400
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -292,6 +296,8 @@ metadata:
     uid: 8e2c3f8a-1f6a-4d59-a8a0-3a3f7f7b2c11
     controller: true
     blockOwnerDeletion: true
+  annotations:
+    consulcluster.dev/dns-baseline: 'false'
 spec:
   serviceName: demo-server
   replicas: 1
@@ -308,7 +314,8 @@ spec:
         consulcluster.dev/cluster: demo
         consulcluster.dev/role: server
         consulcluster.dev/revision: 04dd2c4748
-      annotations: {}
+      annotations:
+        consulcluster.dev/dns-baseline: 'false'
     spec:
       serviceAccountName: demo
       automountServiceAccountToken: false
@@ -329,6 +336,7 @@ spec:
         image: example.org/agent:1
         args:
         - agent
+        - -hcl=addresses { dns = "127.0.0.1" }
         - -server
         - -bootstrap
         - -bootstrap-permit=AGENT_BOOTSTRAP_PERMIT=8e2c3f8a-1f6a-4d59-a8a0-3a3f7f7b2c11-$(POD_NUMBER)
@@ -492,6 +500,8 @@ metadata:
     uid: 8e2c3f8a-1f6a-4d59-a8a0-3a3f7f7b2c11
     controller: true
     blockOwnerDeletion: true
+  annotations:
+    consulcluster.dev/dns-baseline: 'false'
 spec:
   serviceName: demo-server
   replicas: 3
@@ -509,7 +519,8 @@ spec:
         consulcluster.dev/role: server
         consulcluster.dev/serves: 'true'
         consulcluster.dev/revision: 04dd2c4748
-      annotations: {}
+      annotations:
+        consulcluster.dev/dns-baseline: 'false'
     spec:
       serviceAccountName: demo
       automountServiceAccountToken: false
@@ -530,6 +541,7 @@ spec:
         image: example.org/agent:1
         args:
         - agent
+        - -hcl=addresses { dns = "127.0.0.1" }
         - -server
         - -node=demo-server-$(POD_NUMBER)
         - -bind=0.0.0.0
@@ -711,6 +723,8 @@ metadata:
     uid: 8e2c3f8a-1f6a-4d59-a8a0-3a3f7f7b2c11
     controller: true
     blockOwnerDeletion: true
+  annotations:
+    consulcluster.dev/dns-baseline: 'false'
 spec:
   serviceName: demo-server
   replicas: 1
@@ -727,7 +741,9 @@ spec:
         consulcluster.dev/cluster: demo
         consulcluster.dev/role: client
         consulcluster.dev/revision: bf11c0d1de
-      annotations: {}
+      annotations:
+        cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: data
+        consulcluster.dev/dns-baseline: 'false'
     spec:
       serviceAccountName: demo
       automountServiceAccountToken: false
@@ -748,6 +764,7 @@ spec:
         image: example.org/agent:1
         args:
         - agent
+        - -hcl=addresses { dns = "127.0.0.1" }
         - -node=demo-client-$(POD_NUMBER)
         - -bind=0.0.0.0
         - -advertise=$(POD_IP)

@@ -73,14 +73,6 @@ async fn agents_answer_other_pods_only_while_the_spec_asks_for_dns() {
 }
 
 #[tokio::test]
-async fn dns_address_in_the_configuration_takes_precedence() {
-    let platform = cluster(Value::Null).await;
-    let config = json!({"config": {"addresses": {"dns": "0.0.0.0"}}});
-    change(&platform, "clientPods", config).await;
-    assert_eq!(open(&platform), [false, true, true]);
-}
-
-#[tokio::test]
 async fn cluster_of_0_7_0_closes_its_dns_port_with_its_next_rollout() {
     let platform = cluster_of_0_7_0(Value::Null).await;
     let before = pods(&platform);

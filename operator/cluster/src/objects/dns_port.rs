@@ -4,15 +4,13 @@
 //! whether it had `spec.dns` at first, and its revisions get other labels while the spec differs from that baseline.
 
 use kube::ResourceExt as _;
-use serde_json::Value;
 
 use super::revision::Revision;
-use super::{PodRole, Workload, names};
+use super::{Workload, names};
 use crate::snapshot::KubeObjects;
 use operator_api::crd::ConsulCluster;
 use operator_api::k8s::annotate;
 use operator_api::k8s::types::{ObjectMeta, PodTemplateSpec};
-use operator_plan::agent_config::{field, role_file};
 use operator_plan::pods::Template;
 
 /// Sidecars can still query their agent.
@@ -32,7 +30,7 @@ pub(crate) fn fill_in(cluster: &mut ConsulCluster, objects: &KubeObjects) {
 pub(crate) fn closes_with_next_revision(cluster: &ConsulCluster, objects: &KubeObjects) -> bool {
     let template = objects.servers.as_ref().and_then(Workload::template);
     !baseline(cluster)
-        && is_closed(cluster, PodRole::Servers)
+        && !is_requested(cluster)
         && template.is_some_and(|template| !follows_spec(template))
 }
 
@@ -54,7 +52,6 @@ pub(super) fn add_to_template(
     template: &mut Template,
     workload: &mut ObjectMeta,
     cluster: &ConsulCluster,
-    role: PodRole,
     same: Option<&PodTemplateSpec>,
 ) {
     let baseline = baseline(cluster).to_string();
@@ -64,7 +61,7 @@ pub(super) fn add_to_template(
     }
 
     annotate(template.metadata(), names::DNS_BASELINE, baseline);
-    if is_closed(cluster, role) {
+    if !is_requested(cluster) {
         // Insert right after the sub-command, so that `spec.extraArgs` take precedence.
         let args = template.agent().args.get_or_insert_default();
         args.insert(1, LOOPBACK_ARGUMENT.to_owned());
@@ -73,12 +70,6 @@ pub(super) fn add_to_template(
 
 fn is_requested(cluster: &ConsulCluster) -> bool {
     cluster.spec.dns_service().is_some()
-}
-
-fn is_closed(cluster: &ConsulCluster, role: PodRole) -> bool {
-    let config = Value::Object(role_file(&cluster.spec, role.mode()));
-    let own_address = field(&config, "addresses").and_then(|block| field(block, "dns"));
-    !is_requested(cluster) && own_address.is_none()
 }
 
 fn baseline(cluster: &ConsulCluster) -> bool {

@@ -279,7 +279,7 @@ fn labelled_template(
         pods::select_linux(&mut template);
     }
 
-    dns_port::add_to_template(&mut template, workload, cluster, role, same);
+    dns_port::add_to_template(&mut template, workload, cluster, same);
     scheduling::add_defaults(&mut template, cluster, role, same);
 
     set_label(template.metadata(), names::REVISION, label);
