@@ -2226,7 +2226,9 @@ spec:
                   `NAME-client-agent`.
                 type: boolean
               clientPods:
-                description: Settings of the pods of client agents. A change restarts the clients one at a time.
+                description: |-
+                  Settings of the pods of client agents. A change restarts the clients one at a time, unless it
+                  only affects reloadable keys in `config`.
                 nullable: true
                 properties:
                   affinity:
@@ -2839,7 +2841,9 @@ spec:
                 nullable: true
                 type: boolean
               dns:
-                description: 'Service `NAME-dns`, through which the servers answer DNS on port 53. Default: none.'
+                description: |-
+                  Service `NAME-dns`, through which the servers answer DNS on port 53. Queries need no ACL token. Default: none, and agents
+                  answer DNS only inside their own pod. Turning this on or off restarts the agents one at a time.
                 nullable: true
                 properties:
                   annotations:
@@ -3296,8 +3300,8 @@ spec:
               networkPolicy:
                 description: |-
                   Create NetworkPolicies that allow only agents of this cluster to reach the agents' Raft and gossip
-                  ports. Default: false. The HTTP, HTTPS and gRPC ports and the clients' DNS port stay open to all
-                  sources. If `dns` is set, the servers' DNS port is also open.
+                  ports. Default: false. The HTTP, HTTPS and gRPC ports stay open to all sources, and so does the DNS
+                  port if `dns` is set.
                 type: boolean
               nodePrefix:
                 description: |-
@@ -3517,8 +3521,9 @@ spec:
                       How long the node of a server may be unreachable or gone. After that time, the operator gives the
                       server a new pod on another node. If its volume cannot move, the operator deletes the claim, and
                       the server gets the data from the leader. This happens only while all other servers are healthy,
-                      and so never to a single server. It needs a spare node, and storage that keeps a lost node from
-                      writing to a moved volume. Choose more than a reboot takes. Default: a lost server is not replaced.
+                      and so never to a single server. A claim is only deleted once a node can take the server without
+                      holding a majority. The storage must keep a lost node from writing to a moved volume.
+                      Choose more than a reboot takes. Default: a lost server is not replaced.
                     format: uint32
                     maximum: 604800.0
                     minimum: 30.0
@@ -3737,7 +3742,9 @@ spec:
                 - message: set either a snapshot, or a file and its destination
                   rule: 'has(self.snapshot) ? !has(self.destination) && !has(self.file) : has(self.file)'
               serverPods:
-                description: Settings that apply only to the servers. A change restarts them one at a time.
+                description: |-
+                  Settings that apply only to the servers. A change restarts them one at a time, unless it
+                  only affects reloadable keys in `config`.
                 nullable: true
                 properties:
                   config:
@@ -4645,6 +4652,11 @@ spec:
                     - Failed
                     type: string
                 type: object
+              failureTolerance:
+                description: Number of Kubernetes nodes that can fail without a loss of the quorum. Absent without a leader.
+                format: int32
+                nullable: true
+                type: integer
               flagged:
                 description: Node name of the server that runs with `-bootstrap`, if there is one.
                 maxLength: 253
@@ -4763,6 +4775,11 @@ spec:
                       description: Consul node name.
                       maxLength: 253
                       type: string
+                    node:
+                      description: The Kubernetes node that the server runs on, or ran on last.
+                      maxLength: 253
+                      nullable: true
+                      type: string
                     nodeID:
                       description: Consul node ID.
                       maxLength: 36
@@ -4791,6 +4808,11 @@ spec:
                       - learner
                       - left
                       - foreign
+                      nullable: true
+                      type: string
+                    zone:
+                      description: Zone of that node. Absent if the operator may not read nodes.
+                      maxLength: 63
                       nullable: true
                       type: string
                   required:
