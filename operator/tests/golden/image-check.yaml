@@ -1,53 +1,66 @@
 apiVersion: batch/v1
 kind: Job
 metadata:
+  name: demo-image-f5a21b16d4
+  namespace: prod
   labels:
     app.kubernetes.io/instance: demo
     app.kubernetes.io/managed-by: consul-operator
     app.kubernetes.io/name: consul
     consulcluster.dev/cluster: demo
     consulcluster.dev/role: image-check
-  name: demo-image-f5a21b16d4
-  namespace: prod
   ownerReferences:
   - apiVersion: consulcluster.dev/v1alpha1
-    blockOwnerDeletion: true
-    controller: true
     kind: ConsulCluster
     name: demo
     uid: 8e2c3f8a-1f6a-4d59-a8a0-3a3f7f7b2c11
+    controller: true
+    blockOwnerDeletion: true
 spec:
-  activeDeadlineSeconds: 3600
   backoffLimit: 0
+  activeDeadlineSeconds: 3600
+  ttlSecondsAfterFinished: 3600
   template:
     metadata:
-      annotations: {}
       labels:
         app.kubernetes.io/instance: demo
         app.kubernetes.io/managed-by: consul-operator
         app.kubernetes.io/name: consul
-        apps.kubernetes.io/pod-index: '0'
         consulcluster.dev/cluster: demo
         consulcluster.dev/role: image-check
+        apps.kubernetes.io/pod-index: '0'
+      annotations: {}
     spec:
+      serviceAccountName: demo
       automountServiceAccountToken: false
+      enableServiceLinks: false
+      nodeSelector:
+        kubernetes.io/os: linux
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile:
+          type: RuntimeDefault
+      volumes:
+      - name: config
+        configMap:
+          name: demo-config
+          items:
+          - key: unchecked-08f44b07b5
+            path: agent.json
+      - name: secure
+        secret:
+          secretName: demo-server-secure
+          defaultMode: 288
+      - name: data
+        emptyDir: {}
+      restartPolicy: Never
       containers:
-      - args:
-        - validate
-        - -report=/dev/termination-log
-        - -server
-        - -node=demo-server-$(POD_NUMBER)
-        - -bind=0.0.0.0
-        - -advertise=$(POD_IP)
-        - -client=0.0.0.0
-        - -data-dir=/consul/data
-        - -config-dir=/consul/config
-        - -datacenter=dc1
-        - -retry-join=demo-server.prod.svc
-        - -retry-interval=5s
-        - -config-file=/consul/secure/gossip-full.json
-        - -config-file=/consul/secure/tls-full-https-only.json
-        - -config-file=/consul/secure/acl-full.json
+      - name: agent
+        image: example.org/agent:1
         env:
         - name: POD_IP
           valueFrom:
@@ -64,8 +77,8 @@ spec:
         - name: AGENT_SET_ASIDE_CLUSTER
           valueFrom:
             configMapKeyRef:
-              key: AGENT_SET_ASIDE_CLUSTER
               name: demo-config
+              key: AGENT_SET_ASIDE_CLUSTER
               optional: true
         - name: CONSUL_HTTP_ADDR
           value: https://localhost:8501
@@ -75,58 +88,45 @@ spec:
           valueFrom:
             fieldRef:
               fieldPath: metadata.namespace
-        image: example.org/agent:1
-        name: agent
-        resources:
-          limits:
-            cpu: '1'
-            memory: 256Mi
-          requests:
-            cpu: 10m
-            memory: 32Mi
+        terminationMessagePolicy: FallbackToLogsOnError
+        volumeMounts:
+        - name: data
+          mountPath: /consul/data
+        - name: config
+          mountPath: /consul/config
+          readOnly: true
+        - name: secure
+          mountPath: /consul/secure
+          readOnly: true
         securityContext:
           allowPrivilegeEscalation: false
+          readOnlyRootFilesystem: true
+          runAsNonRoot: true
           capabilities:
             drop:
             - ALL
-          readOnlyRootFilesystem: true
-          runAsNonRoot: true
           seccompProfile:
             type: RuntimeDefault
-        terminationMessagePolicy: FallbackToLogsOnError
-        volumeMounts:
-        - mountPath: /consul/data
-          name: data
-        - mountPath: /consul/config
-          name: config
-          readOnly: true
-        - mountPath: /consul/secure
-          name: secure
-          readOnly: true
-      enableServiceLinks: false
-      nodeSelector:
-        kubernetes.io/os: linux
-      restartPolicy: Never
-      securityContext:
-        fsGroup: 65532
-        fsGroupChangePolicy: OnRootMismatch
-        runAsGroup: 65532
-        runAsNonRoot: true
-        runAsUser: 65532
-        seccompProfile:
-          type: RuntimeDefault
-      serviceAccountName: demo
-      volumes:
-      - configMap:
-          items:
-          - key: unchecked-08f44b07b5
-            path: agent.json
-          name: demo-config
-        name: config
-      - name: secure
-        secret:
-          defaultMode: 288
-          secretName: demo-server-secure
-      - emptyDir: {}
-        name: data
-  ttlSecondsAfterFinished: 3600
+        args:
+        - validate
+        - -report=/dev/termination-log
+        - -server
+        - -node=demo-server-$(POD_NUMBER)
+        - -bind=0.0.0.0
+        - -advertise=$(POD_IP)
+        - -client=0.0.0.0
+        - -data-dir=/consul/data
+        - -config-dir=/consul/config
+        - -datacenter=dc1
+        - -retry-join=demo-server.prod.svc
+        - -retry-interval=5s
+        - -config-file=/consul/secure/gossip-full.json
+        - -config-file=/consul/secure/tls-full-https-only.json
+        - -config-file=/consul/secure/acl-full.json
+        resources:
+          requests:
+            cpu: 10m
+            memory: 32Mi
+          limits:
+            cpu: '1'
+            memory: 256Mi
