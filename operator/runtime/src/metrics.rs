@@ -434,6 +434,15 @@ mod tests {
         metrics.reconciled(Duration::from_millis(60));
         let status = ConsulClusterStatus {
             voters: 3,
+            failure_tolerance: Some(1),
+            conditions: condition::with_reason(
+                [(condition::SPREAD, false)],
+                condition::QUORUM_IN_ONE_ZONE,
+                "",
+                &[],
+                None,
+                Default::default(),
+            ),
             ..ConsulClusterStatus::default()
         };
         let place = ("prod".to_owned(), "de\"mo".to_owned());
@@ -448,6 +457,9 @@ mod tests {
             "operator_reconcile_seconds_bucket{le=\"0.1\"} 1\n",
             "operator_reconcile_seconds_count 1\n",
             "operator_cluster_voters{cluster=\"de\\\"mo\",namespace=\"prod\"} 3\n",
+            "operator_cluster_failure_tolerance{cluster=\"de\\\"mo\",namespace=\"prod\"} 1\n",
+            "operator_cluster_quorum_in_one_zone{cluster=\"de\\\"mo\",namespace=\"prod\"} 1\n",
+            "operator_cluster_quorum_on_one_node{cluster=\"de\\\"mo\",namespace=\"prod\"} 0\n",
         ] {
             assert!(text.contains(wanted), "{wanted}\n{text}");
         }

@@ -215,6 +215,22 @@ async fn a_server_on_a_deleted_node_is_not_moved_into_the_zone_of_another() {
 }
 
 #[tokio::test]
+async fn the_pod_on_the_lost_node_does_not_keep_its_successor_out_of_its_zone() {
+    let labels = json!({"consulcluster.dev/cluster": "demo", "consulcluster.dev/role": "server"});
+    let term = json!({"topologyKey": "topology.kubernetes.io/zone", "labelSelector": {"matchLabels": labels}});
+    let mut spec = replacing();
+    spec["affinity"] =
+        json!({"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term]}});
+
+    let platform = cluster_on(THREE_ZONES, spec).await;
+    platform.world().add_node("d", "z");
+    platform.world().power_off("c");
+    platform.world().skip(60);
+    await_recovery(&platform).await;
+    assert_eq!(nodes(&platform.world()), ["a", "b", "d"]);
+}
+
+#[tokio::test]
 async fn a_lost_server_is_replaced_within_the_only_zone() {
     let zone = [("a", "x"), ("b", "x"), ("c", "x"), ("d", "x")];
     let platform = cluster_on(&zone, replacing()).await;

@@ -83,3 +83,28 @@ fn names_disposable_volumes(template: &PodTemplateSpec) -> bool {
     let annotations = metadata.and_then(|metadata| metadata.annotations.as_ref());
     annotations.is_some_and(|all| all.contains_key(DISPOSABLE_VOLUMES))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixtures::cluster;
+    use crate::objects::pod_template::unnamed;
+
+    #[test]
+    fn a_template_without_the_defaults_gets_them_only_with_its_next_revision() {
+        let cluster = cluster("{recovery: {replaceLostServerAfterSeconds: 60}}");
+        for role in [PodRole::Servers, PodRole::Clients] {
+            let with_defaults = |same: Option<&PodTemplateSpec>| {
+                let mut template = unnamed(&cluster, "agent:1", role);
+                add_defaults(&mut template, &cluster, role, same);
+                template.typed
+            };
+            let old = unnamed(&cluster, "agent:1", role).typed;
+            let new = with_defaults(None);
+
+            assert_ne!(new, old);
+            assert_eq!(with_defaults(Some(&old)), old);
+            assert_eq!(with_defaults(Some(&new)), new);
+        }
+    }
+}

@@ -328,3 +328,27 @@ fn is_changed(before: Option<&ConsulClusterStatus>, after: &ConsulClusterStatus)
     };
     before.map(comparable) != Some(comparable(after))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use operator_api::crd::MemberStatus;
+
+    fn status(node: Option<&str>) -> ConsulClusterStatus {
+        let member = MemberStatus {
+            node: node.map(str::to_owned),
+            ..MemberStatus::default()
+        };
+        ConsulClusterStatus {
+            failure_tolerance: node.map(|_| 0),
+            members: vec![member],
+            ..ConsulClusterStatus::default()
+        }
+    }
+
+    #[test]
+    fn another_node_is_a_change_but_a_node_that_an_older_crd_has_dropped_is_not() {
+        assert!(is_changed(Some(&status(Some("a"))), &status(Some("b"))));
+        assert!(!is_changed(Some(&status(None)), &status(Some("b"))));
+    }
+}

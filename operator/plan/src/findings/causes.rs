@@ -110,6 +110,35 @@ mod tests {
     }
 
     #[test]
+    fn failure_tolerance_is_the_lower_of_the_agents_and_the_operators() {
+        let access = Access {
+            agent: String::new(),
+            flags: Vec::new(),
+            resource: None,
+            new_token: String::new(),
+            resume: None,
+        };
+        for (of_nodes, expected) in [(None, 1), (Some(0), 0), (Some(2), 1)] {
+            let findings = Findings {
+                leader: "a".to_owned(),
+                voters: 3,
+                failure_tolerance: 1,
+                ..Findings::default()
+            };
+            let status = ConsulClusterStatus {
+                failure_tolerance: of_nodes,
+                ..ConsulClusterStatus::default()
+            };
+
+            let text = findings.render(&status, &access);
+            assert!(
+                text.contains(&format!("failure tolerance {expected}")),
+                "{text}"
+            );
+        }
+    }
+
+    #[test]
     fn mixed_releases_are_a_problem_unless_a_rollout_is_running() {
         for (phase, expected) in [(Phase::Updating, 0), (Phase::Stalled, 1)] {
             let problem = Problem::new(Kind::MixedReleases, Severity::Warning, "", Vec::new());
