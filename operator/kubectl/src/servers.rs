@@ -289,16 +289,24 @@ impl Servers {
         Ok(claims)
     }
 
+    /// The servers of the spec, and those that a scale-down has not removed yet. A deleted claim may hold up that scale-down.
+    fn slots(&self) -> &[Slot] {
+        let all = &self.desired.server_slots;
+        let has_pod = |slot: &Slot| self.observed.servers.contains_key(&slot.name);
+        let with_pods = all.iter().rposition(has_pod).map_or(0, |last| last + 1);
+        &all[..with_pods.max(self.desired.servers)]
+    }
+
     /// A server by ordinal, pod name or node name.
     fn find(&self, text: &str) -> anyhow::Result<(usize, &Slot)> {
         let own = self.cluster.name_any();
-        let mut all = self.desired.wanted().iter().enumerate();
+        let mut all = self.slots().iter().enumerate();
         let is_named = |(number, slot): &(usize, &Slot)| {
             text == number.to_string()
                 || text == names::server_pod(&own, *number)
                 || text == slot.name
         };
-        let last = self.desired.servers.saturating_sub(1);
+        let last = self.slots().len().saturating_sub(1);
         all.find(is_named).with_context(|| {
             format!("there is no server \"{text}\": use a pod name, or an ordinal from 0 to {last}")
         })
@@ -311,7 +319,7 @@ impl Servers {
             .context("there is no leader: see kubectl consulcluster status")?
             .slot;
         let unchanged = format!("so {} stays the leader", leader.name);
-        let mut others = self.desired.wanted().iter().filter(|slot| *slot != leader);
+        let mut others = self.slots().iter().filter(|slot| *slot != leader);
         let to = to.or_else(|| others.find(|slot| state.caught_up(slot)));
         let to =
             to.with_context(|| format!("no other server is a caught-up voter, {unchanged}"))?;

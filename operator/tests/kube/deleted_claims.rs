@@ -112,20 +112,24 @@ async fn one_deleted_claim_of_three_blocks_no_rollout_drain_or_replacement() {
 
 #[tokio::test]
 async fn no_intact_copy_that_a_deleted_claim_depends_on_is_given_up() {
-    let platform = with_deleted_claims(3, &[0]).await;
-    let before = pods(&platform);
-    let refusal = replace(&platform, 2, true).await.unwrap_err();
-    assert!(refusal.contains("--server demo-server-0"), "{refusal}");
+    // The first server stays after the scale-down, and the second does not.
+    for deleted in [0, 1] {
+        let platform = with_deleted_claims(3, &[deleted]).await;
+        let before = pods(&platform);
+        let refusal = replace(&platform, 2, true).await.unwrap_err();
+        let remedy = format!("--server demo-server-{deleted}");
+        assert!(refusal.contains(&remedy), "{refusal}");
 
-    platform.world().change("servers", json!(1));
-    Timeline::new(&platform)
-        .until("the stall", 700, is_stalled)
-        .await;
-    assert_eq!(pods(&platform), before);
+        platform.world().change("servers", json!(1));
+        Timeline::new(&platform)
+            .until("the stall", 700, is_stalled)
+            .await;
+        assert_eq!(pods(&platform), before);
 
-    replace(&platform, 0, false).await.unwrap();
-    settle(&platform).await;
-    ended(&platform, 1, "the scale-down");
+        replace(&platform, deleted, false).await.unwrap();
+        settle(&platform).await;
+        ended(&platform, 1, "the scale-down");
+    }
 }
 
 #[tokio::test]
