@@ -215,13 +215,11 @@ pub(crate) async fn replace_status(
 ) -> Result<(), Error> {
     let kind = Kind::ConsulCluster;
     let live = writer.expected(kind, seen);
-    // The API server takes everything except the status from the stored object.
-    let mut body =
-        DynamicObject::new(name_of(&live), &kind.resource()).data(json!({"status": status}));
-    body.metadata.uid.clone_from(&live.uid);
-    body.metadata
-        .resource_version
-        .clone_from(&live.resource_version);
+    // The API server takes the spec from the stored object. The metadata must be complete, or its managers lose their fields.
+    let body = DynamicObject {
+        metadata: live.clone(),
+        ..DynamicObject::new("", &kind.resource()).data(json!({"status": status}))
+    };
 
     let api = writer.dynamic(kind, None);
     let stored = api

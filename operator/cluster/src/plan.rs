@@ -98,7 +98,11 @@ pub(crate) fn plan(
     let (restore, restore_task) = initial_restore::plan(context).unzip();
     let (relabeled, relabel_tasks) = relabel::plan(context);
 
-    let mut optional = ca_bundle::tasks(context);
+    let mut optional = Vec::new();
+    if let Step::Reload { agents } = context.step {
+        optional.extend(reload::refresh_files(context, agents));
+    }
+    optional.extend(ca_bundle::tasks(context));
     optional.extend(relabel_tasks);
     optional.extend(restore_task);
     optional.extend(placement::protect_only_server(context));

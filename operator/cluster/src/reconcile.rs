@@ -9,7 +9,7 @@ use crate::cluster_cache::Versions;
 use crate::observe::observe;
 use crate::plan::{Keys, plan};
 use crate::read::read;
-use crate::report::{Input, Next, Report, report};
+use crate::report::{Input, LogLine, Next, Report, report};
 use crate::snapshot::Snapshot;
 use crate::steady_check::SteadyCheck;
 use crate::{Error, Worker};
@@ -88,7 +88,12 @@ async fn publish(
     let Worker { cache, metrics, .. } = worker;
     cache.store(key, versions, report.support, report.relabeled);
     for line in report.log {
-        tracing::info!(namespace = key.0, cluster = key.1, "{line}");
+        let (namespace, cluster) = key;
+        match line {
+            LogLine::Debug(text) => tracing::debug!(namespace, cluster, "{text}"),
+            LogLine::Info(text) => tracing::info!(namespace, cluster, "{text}"),
+            LogLine::Warning(text) => tracing::warn!(namespace, cluster, "{text}"),
+        }
     }
     if let Some(status) = &report.status {
         metrics.cluster(key, snapshot.cluster.spec.servers, status);

@@ -25,8 +25,7 @@ use results::Results;
 /// What the operator publishes and remembers after a plan was applied.
 pub(crate) struct Report {
     pub events: Vec<ClusterEvent>,
-    /// A line for the log about each change that was made.
-    pub log: Vec<String>,
+    pub log: Vec<LogLine>,
     /// The current status. `None` if it is unknown.
     pub status: Option<ConsulClusterStatus>,
     /// The resource with that status, if the stored status is outdated.
@@ -35,6 +34,14 @@ pub(crate) struct Report {
     pub support: Option<AppliedSupport>,
     pub relabeled: Option<RelabelState>,
     pub next: Next,
+}
+
+/// A message for the operator's log.
+#[derive(Clone)]
+pub(crate) enum LogLine {
+    Debug(String),
+    Info(String),
+    Warning(String),
 }
 
 /// What follows a report.
@@ -68,7 +75,11 @@ pub(crate) struct Input<'a> {
 pub(crate) fn report(input: Input<'_>, outcome: Outcome<Purpose>, memory: &mut Memory) -> Report {
     let results = Results::new(input, outcome);
     let mut events = events::of_plan(input, &results, memory);
-    let log = results.log(input.intent);
+    let mut log = results.log(input.intent);
+    if let Some(event) = events::second_operator(input, memory) {
+        log.push(LogLine::Warning(event.note.clone()));
+        events.extend(memory.once(event));
+    }
 
     let mut status = None;
     let (support, relabeled) = (results.support.clone(), results.relabeled.clone());

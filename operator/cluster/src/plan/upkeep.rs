@@ -7,7 +7,7 @@ use super::{
     upkeep_input,
 };
 use crate::read::secrets::security_status;
-use operator_plan::plan::{Scope, Step, Task as Upkeep};
+use operator_plan::plan::{Scope, Task as Upkeep};
 use operator_plan::security::{Action, Stages};
 
 /// Requeue delay after a security change.
@@ -32,9 +32,6 @@ pub(super) fn tasks(context: &Context<'_>, keys: Keys<'_>) -> (Vec<Task>, Upkeep
     };
 
     let mut tasks = Vec::new();
-    if let Step::Reload { agents } = context.step {
-        tasks.extend(reload::refresh_files(context, agents));
-    }
     for upkeep in chosen {
         let needed = tasks_of(context, upkeep, keys, &mut notes).into_iter();
         tasks.extend(needed.map(|task| secrets::after_storing(context, task)));

@@ -31,7 +31,6 @@ pub(super) fn of_plan(
     let observed = &observation.observed;
 
     let mut current = events::evidence(&observation.desired, observed);
-    current.extend(second_operator(input, memory));
     // These steps may be refused and retried many times, so their Event is published only after they succeed.
     let is_often_refused = matches!(
         intent.step,
@@ -60,21 +59,15 @@ pub(super) fn of_plan(
     new
 }
 
-fn second_operator(input: Input<'_>, memory: &mut Memory) -> Option<ClusterEvent> {
+/// The warning that another operator has written the status since the last reconcile.
+pub(super) fn second_operator(input: Input<'_>, memory: &mut Memory) -> Option<ClusterEvent> {
     let stored = input.snapshot.stored_status.as_ref();
     let writer = stored.and_then(|status| status.operator.as_deref());
     if !memory.is_new_writer(writer) {
         return None;
     }
     let other = writer.filter(|writer| *writer != input.identity)?;
-    let event = events::second_operator(other, input.identity);
-    tracing::warn!(
-        namespace = input.snapshot.namespace,
-        cluster = input.snapshot.name,
-        "{}",
-        event.note
-    );
-    Some(event)
+    Some(events::second_operator(other, input.identity))
 }
 
 /// The Event for a lost Secret, until its rebuild is complete.

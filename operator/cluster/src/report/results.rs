@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kube::ResourceExt as _;
 
-use super::{AppliedSupport, Input};
+use super::{AppliedSupport, Input, LogLine};
 use crate::events::{self, ClusterEvent};
 use crate::objects;
 use crate::observe::check::{Checked, skip_note};
@@ -37,6 +37,8 @@ pub(super) struct Results {
     /// Problems with objects that cannot be applied. `None` if unknown, because the cluster is paused or a request failed.
     pub problems: Option<Vec<Problem>>,
     pub warnings: Vec<ClusterEvent>,
+    /// The failures that are only logged.
+    failures: Vec<LogLine>,
     /// What a cluster whose step is [`Step::Steady`] still waits for.
     pub unfinished: Option<Waiting>,
     /// The security action, or why it failed.
@@ -128,8 +130,8 @@ impl Results {
         self.problems.as_deref().unwrap_or_default()
     }
 
-    /// A line for each change that was made.
-    pub(super) fn log(&self, intent: &Intent) -> Vec<String> {
+    /// A line for each change that was made, and for each failure that the status does not show.
+    pub(super) fn log(&self, intent: &Intent) -> Vec<LogLine> {
         let step = &intent.step;
         let is_idle = matches!(
             step,
@@ -146,7 +148,7 @@ impl Results {
                     .map(|action| format!("security: {action}")),
             );
         }
-        lines
+        lines.into_iter().map(LogLine::Info).chain(self.failures.iter().cloned()).collect()
     }
 
     fn add(&mut self, input: Input<'_>, failure: Failure, problems: &mut Problems) {
@@ -218,10 +220,10 @@ impl Results {
             }
             Purpose::NodeAgents => self.await_agents(input.intent, error.to_string()),
             Purpose::Revocation => {
-                tracing::warn!(cluster = input.snapshot.name, %error, "cannot change a management token");
+                self.failures.push(LogLine::Warning(format!("cannot change a management token: {error}")));
             }
             Purpose::Reconnect | Purpose::BestEffort => {
-                tracing::debug!(cluster = input.snapshot.name, %error, ?purpose, "a request failed");
+                self.failures.push(LogLine::Debug(format!("an optional request failed: {error}")));
             }
         }
     }
