@@ -142,6 +142,7 @@ fn wanted_objects(context: &Context<'_>, draft: &mut Draft) -> Vec<Vec<Task>> {
         // Store each rollout before anything acts on its targets.
         gate::store_rollouts(context, draft),
         config_files::tasks(context),
+        unread_details(context),
         support::tasks(context, draft),
         templates::tasks(context, draft),
         check_jobs::delete_unneeded(context),
@@ -151,6 +152,13 @@ fn wanted_objects(context: &Context<'_>, draft: &mut Draft) -> Vec<Vec<Task>> {
         claims::unusable(context),
         node_agents::refused_pods(context),
     ]
+}
+
+/// Ends the plan if a detail that the remaining objects or the step depend on could not be read.
+fn unread_details(context: &Context<'_>) -> Vec<Task> {
+    let failure = context.snapshot.details.failure.clone();
+    let task = |status| Task::attempt(Purpose::Object, Err(kube::Error::Api(status).into()));
+    Vec::from_iter(failure.map(task))
 }
 
 impl Decision {

@@ -260,6 +260,9 @@ impl World {
 
         if parts.method == Method::GET {
             self.reads += 1;
+            if rest[..] == [self.unreadable] {
+                return refuse(StatusCode::INTERNAL_SERVER_ERROR, "InternalError");
+            }
             if let ["pods", pod, "log"] = rest[..] {
                 return self.log(pod, &query);
             }

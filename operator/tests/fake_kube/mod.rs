@@ -152,6 +152,8 @@ pub(crate) struct World {
     pub(crate) resizing: Resizing,
     /// Plural of a kind that a policy forbids to write.
     pub(crate) forbidden: &'static str,
+    /// Plural of a kind whose lists fail with status 500.
+    pub(crate) unreadable: &'static str,
     /// Plural of a kind whose CRD is being deleted.
     pub(crate) terminating_crd: &'static str,
     /// Name of an object that a policy forbids to delete.
@@ -244,6 +246,7 @@ impl FakeKube {
             volumes_grow: true,
             resizing: Resizing::InPlace,
             forbidden: "",
+            unreadable: "",
             terminating_crd: "",
             kept: String::new(),
             alarms: BTreeMap::new(),

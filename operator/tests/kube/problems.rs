@@ -375,3 +375,18 @@ async fn the_remedy_for_an_unbound_claim_recreates_it_with_the_new_storage_class
         "fast"
     );
 }
+
+#[tokio::test]
+async fn the_status_stays_current_while_supporting_objects_cannot_be_read() {
+    let platform = settled(security::unprotected(3)).await;
+    {
+        let mut world = platform.world();
+        world.unreadable = "networkpolicies";
+        world.agents.kill("demo-server-1");
+    }
+    assert_eq!(platform.round(&platform.operator()).await, None);
+    assert_eq!(platform.world().cluster()["status"]["ready"], "2/3");
+
+    platform.world().unreadable = "";
+    settle(&platform).await;
+}

@@ -90,8 +90,11 @@ pub(super) fn plan(context: &Context<'_>) -> (Option<RelabelState>, Vec<Task>) {
 
     let details = &context.snapshot.details;
     let mut writes = template_patches(context);
-    let listed = details.metadata.iter().flatten();
-    writes.extend(listed.filter_map(|(kind, live)| metadata_patch(context, *kind, live)));
+    match &details.metadata {
+        Some(Ok(listed)) => writes.extend(listed.iter().filter_map(|(kind, live)| metadata_patch(context, *kind, live))),
+        Some(Err(error)) => writes.push(Write::Fail(Error::NotYet(error.clone()))),
+        None => {}
+    }
     if writes.len() > PATCHES_MAX {
         writes.truncate(PATCHES_MAX);
         writes.push(Write::Fail(Error::Changed(

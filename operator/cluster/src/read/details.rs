@@ -5,6 +5,7 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::ListParams;
+use kube::core::Status;
 
 use super::secrets::mounted_secrets;
 use super::{Reader, or_refusal};
@@ -22,29 +23,20 @@ impl Reader<'_> {
         needs: Needs,
     ) -> Result<Details, Error> {
         let mut details = Details::default();
-        if needs.support {
-            details.support = Some(self.support(snapshot).boxed().await?);
-        }
+        let required = self.required(snapshot, &needs, &mut details).boxed().await;
+        details.failure = rejection(required)?;
+
+        // The remaining details must not hold up the step, so their errors do not fail the read stage.
         if needs.ca_bundles {
-            details.ca_bundles = Some(self.ca_bundles(snapshot).boxed().await?);
+            details.ca_bundles = Some(self.ca_bundles(snapshot).boxed().await);
         }
         if needs.metadata {
-            details.metadata = Some(self.all_metadata().boxed().await?);
-        }
-
-        for name in needs.claims {
-            let found = self.api::<PersistentVolumeClaim>().get_opt(&name).await?;
-            details.claims.insert(name, found);
-        }
-        if needs.named_set {
-            let name = names::server(self.name);
-            let found = self.api::<StatefulSet>().get_metadata_opt(&name).await?;
-            details.named_set = found.map(|found| found.metadata);
+            let found = self.all_metadata().boxed().await;
+            details.metadata = Some(found.map_err(|error| error.to_string()));
         }
         if needs.restore {
             let name = initial_restore::name(self.cluster);
             let found = self.api::<ConsulRestore>().get_opt(&name).await;
-            // Do not fail the read stage, which would also block repairs.
             details.restore = Some(found.map_err(|error| error.to_string()));
         }
         if needs.protection {
@@ -64,14 +56,31 @@ impl Reader<'_> {
         if let Some(leader) = leader
             && needs.node_agent_settings
         {
-            let outdated = self.outdated_node_agents(snapshot, leader).boxed().await?;
+            let outdated = self.outdated_node_agents(snapshot, leader).boxed().await;
             details.outdated_node_agents = Some(outdated);
         }
         if let Some((leader, failed)) = leader.zip(needs.failed_node_agents) {
             let gone = self.node_agents_without_pods(snapshot, leader, failed);
-            details.node_agents_without_pods = gone.boxed().await?;
+            details.node_agents_without_pods = gone.boxed().await;
         }
         Ok(details)
+    }
+
+    /// Reads the details without which the step must not run.
+    async fn required(&self, snapshot: &Snapshot, needs: &Needs, details: &mut Details) -> Result<(), Error> {
+        if needs.support {
+            details.support = Some(self.support(snapshot).await?);
+        }
+        for name in &needs.claims {
+            let found = self.api::<PersistentVolumeClaim>().get_opt(name).await?;
+            details.claims.insert(name.clone(), found);
+        }
+        if needs.named_set {
+            let name = names::server(self.name);
+            let found = self.api::<StatefulSet>().get_metadata_opt(&name).await?;
+            details.named_set = found.map(|found| found.metadata);
+        }
+        Ok(())
     }
 
     /// The metadata of every object that gets `spec.commonMetadata`. Pods and claims come last: every snapshot includes the
@@ -110,5 +119,13 @@ impl Reader<'_> {
             );
         }
         Ok(all)
+    }
+}
+
+/// The API server's response to a read that it rejected. The status can still be written then, unlike after a lost connection.
+fn rejection(read: Result<(), Error>) -> Result<Option<Box<Status>>, Error> {
+    match read {
+        Ok(()) => Ok(None),
+        Err(error) => Ok(Some(Box::new(error.status().cloned().ok_or(error)?))),
     }
 }

@@ -142,30 +142,24 @@ impl Reader<'_> {
         &self,
         snapshot: &Snapshot,
         leader: &Target,
-    ) -> Result<Result<Vec<Target>, String>, Error> {
+    ) -> Result<Vec<Target>, String> {
         let wanted = operator_plan::live_settings::hash(&snapshot.cluster);
         let request = nodes_with_other_settings(&wanted);
-        let nodes = match self
-            .agents
-            .call(leader, request, snapshot.management_token())
-            .await
-        {
-            Ok(nodes) => behind(&nodes, &wanted),
-            Err(error) => return Ok(Err(error.to_string())),
-        };
-        let nodes = match nodes {
-            Ok(nodes) if nodes.is_empty() => return Ok(Ok(Vec::new())),
-            Ok(nodes) => nodes,
-            Err(error) => return Ok(Err(format!("the catalog cannot be read: {error}"))),
-        };
+        let nodes = self.agents.call(leader, request, snapshot.management_token()).await;
+        let nodes = behind(&nodes.map_err(|error| error.to_string())?, &wanted)
+            .map_err(|error| format!("the catalog cannot be read: {error}"))?;
+        if nodes.is_empty() {
+            return Ok(Vec::new());
+        }
 
         // The outdated catalog nodes may be other agents, or their pods may be gone.
-        let mut agents = node_agent_targets(snapshot, &self.daemon_pods().await?);
+        let pods = self.daemon_pods().await.map_err(|error| error.to_string())?;
+        let mut agents = node_agent_targets(snapshot, &pods);
         agents.retain(|agent| nodes.contains(&agent.node));
-        Ok(Ok(agents))
+        Ok(agents)
     }
 
-    /// Those of the `failed` members that are agents of the DaemonSet and have no pod. `None` if the catalog cannot be read.
+    /// Those of the `failed` members that are agents of the DaemonSet and have no pod. `None` if the pods or the catalog cannot be read.
     ///
     /// The pod of a dead node stays until the Node is deleted, so this needs no permission to read Nodes.
     pub(super) async fn node_agents_without_pods(
@@ -173,28 +167,23 @@ impl Reader<'_> {
         snapshot: &Snapshot,
         leader: &Target,
         failed: Vec<String>,
-    ) -> Result<Option<Vec<String>>, Error> {
+    ) -> Option<Vec<String>> {
         let mut without_pods = BTreeSet::from_iter(failed);
-        for pod in self.daemon_pods().await? {
+        for pod in self.daemon_pods().await.ok()? {
             if let Some(name) = node_agent_name(snapshot, &pod) {
                 without_pods.remove(&name);
             }
         }
         if without_pods.is_empty() {
-            return Ok(Some(Vec::new()));
+            return Some(Vec::new());
         }
 
         let request = catalog::nodes().filter(&format!("{:?} in Meta", names::NODE_AGENT));
         let token = snapshot.management_token();
-        let nodes = self.agents.call(leader, request, token).await.ok();
-        let nodes = nodes.and_then(|nodes| serde_json::from_str::<Vec<Value>>(&nodes).ok());
-        Ok(nodes.map(|nodes| {
-            nodes
-                .iter()
-                .filter(|node| node["Meta"][names::NODE_AGENT].is_string())
-                .filter_map(|node| without_pods.take(node["Node"].as_str()?))
-                .collect()
-        }))
+        let nodes = self.agents.call(leader, request, token).await.ok()?;
+        let nodes: Vec<Value> = serde_json::from_str(&nodes).ok()?;
+        let marked = nodes.iter().filter(|node| node["Meta"][names::NODE_AGENT].is_string());
+        Some(marked.filter_map(|node| without_pods.take(node["Node"].as_str()?)).collect())
     }
 }
 

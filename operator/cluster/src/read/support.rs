@@ -58,7 +58,7 @@ impl Reader<'_> {
     pub(super) async fn ca_bundles(
         &self,
         snapshot: &Snapshot,
-    ) -> Result<Result<LiveBundles, Refused>, Error> {
+    ) -> Result<LiveBundles, Refused> {
         let api: Api<ConfigMap> = if snapshot.watches_all_namespaces {
             Api::all(self.client.clone())
         } else {
@@ -66,10 +66,7 @@ impl Reader<'_> {
         };
         let request = format!("{}{}={}", names::CA_OF, self.name, self.namespace);
         let params = ListParams::default().labels(&format!("{},{request}", names::any()));
-        let found = match or_rejection(api.list(&params).await)? {
-            Ok(found) => found.into_iter(),
-            Err(refusal) => return Ok(Err(refusal)),
-        };
+        let found = api.list(&params).await.map_err(to_refusal)?.into_iter();
         let own = found.filter(|map| map.name_any() == names::ca_bundle(self.name));
 
         let mut live = LiveBundles {
@@ -82,7 +79,7 @@ impl Reader<'_> {
         if snapshot.watches_all_namespaces {
             let api: Api<Namespace> = Api::all(self.client.clone());
             let params = ListParams::default().labels(&request);
-            match or_rejection(api.list_metadata(&params).await)? {
+            match api.list_metadata(&params).await.map_err(to_refusal) {
                 Ok(found) => {
                     let active = found
                         .into_iter()
@@ -96,19 +93,17 @@ impl Reader<'_> {
                 }
             }
         }
-        Ok(Ok(live))
+        Ok(live)
     }
 }
 
-/// The result of a read, or any rejection by the API server. Objects of other namespaces must not block the cluster.
-fn or_rejection<T>(found: kube::Result<T>) -> Result<Result<T, Refused>, Error> {
-    match found {
-        Ok(found) => Ok(Ok(found)),
-        Err(kube::Error::Api(status)) => Ok(Err(Refused {
-            message: status.message,
-        })),
-        Err(error) => Err(error.into()),
-    }
+/// Treats any error as a refusal, because objects of other namespaces must not block the cluster.
+fn to_refusal(error: kube::Error) -> Refused {
+    let message = match error {
+        kube::Error::Api(status) => status.message,
+        other => other.to_string(),
+    };
+    Refused { message }
 }
 
 fn by_name(kind: Kind, objects: Vec<DynamicObject>) -> BTreeMap<String, LiveObject> {

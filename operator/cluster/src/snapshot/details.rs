@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use agent_client::api::keyring::Keyring;
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::core::Status;
 use serde_json::Value;
 
 use crate::agents::Target;
@@ -17,10 +18,12 @@ use operator_plan::security::token_rotation::KnownToken;
 /// Objects and answers that only some plans need. A field has its default value if it was not read.
 #[derive(Default)]
 pub(crate) struct Details {
+    /// Why a detail that the step depends on could not be read.
+    pub failure: Option<Box<Status>>,
     pub support: Option<LiveSupport>,
     pub ca_bundles: Option<Result<LiveBundles, Refused>>,
-    /// The metadata of every object that gets `spec.commonMetadata`.
-    pub metadata: Option<Vec<(Kind, ObjectMeta)>>,
+    /// The metadata of every object that gets `spec.commonMetadata`, or why it cannot be read.
+    pub metadata: Option<Result<Listed, String>>,
     /// Claims that were looked up by name, because they may lack the cluster's labels. `None` if the claim does not exist.
     pub claims: BTreeMap<String, Option<PersistentVolumeClaim>>,
     /// An object with the name of the servers' StatefulSet, whoever owns it.
@@ -42,6 +45,9 @@ pub(crate) struct Details {
 
 /// The existing supporting objects by kind and name. If the operator may not read a kind, the entry holds the API server's error.
 pub(crate) type LiveSupport = BTreeMap<Kind, Result<BTreeMap<String, LiveObject>, Refused>>;
+
+/// The kind and metadata of some objects.
+type Listed = Vec<(Kind, ObjectMeta)>;
 
 /// An existing supporting object.
 pub(crate) struct LiveObject {
