@@ -74,6 +74,22 @@ async fn no_change_drain_or_command_stops_a_server_while_deleted_claims_hold_the
 }
 
 #[tokio::test]
+async fn a_hibernation_waits_until_the_server_of_a_deleted_claim_is_rebuilt() {
+    let platform = with_deleted_claims(3, &[1]).await;
+    let running = pods(&platform);
+    platform.world().change("hibernate", json!(true));
+
+    let mut timeline = Timeline::new(&platform);
+    timeline.until("the stall", 1200, is_stalled).await;
+    assert_eq!(pods(&platform), running);
+
+    replace(&platform, 1, false).await.unwrap();
+    let is_hibernated = |world: &World| world.cluster()["status"]["phase"] == "Hibernated";
+    timeline.until("the hibernation", 600, is_hibernated).await;
+    assert_eq!(platform.world().list("persistentvolumeclaims").count(), 3);
+}
+
+#[tokio::test]
 async fn deleted_claim_is_reported_at_once_even_in_a_paused_cluster() {
     let platform = with_deleted_claims(3, &[1]).await;
     platform.world().change("paused", json!(true));

@@ -106,12 +106,12 @@ pub(super) fn keep_pods(state: &ClusterState<'_>, step: &Step) -> Option<Step> {
         },
         Step::RemoveServer { server } => (server, Disruption::Remove),
 
-        // These steps stop all servers. The clients only stop as the first step of a hibernation.
-        Step::StopClients
-        | Step::Hibernate { .. }
-        | Step::StopCopies { .. }
-        | Step::CloneVolumes { .. }
-        | Step::MoveVolumes { .. } => {
+        // No server could rebuild the data during a hibernation. The clients only stop as its first step.
+        Step::StopClients | Step::Hibernate { .. } => {
+            return state.deleted_claims().map(Step::Stalled);
+        }
+        // These steps stop all servers, too, but must not leave them running with another cluster's data.
+        Step::StopCopies { .. } | Step::CloneVolumes { .. } | Step::MoveVolumes { .. } => {
             if !state.depends_on_deleted_claims() {
                 return None;
             }

@@ -262,7 +262,7 @@ impl Display for Cause<'_> {
                 write!(
                     f,
                     "{}, and no other servers can rebuild the data: do not delete a server's pod yet, because its volume would be deleted with it; \
-                     take a snapshot, run `kubectl patch pv {} -p '{KEEP_VOLUME}'`, and when that has succeeded, delete the pod of each such claim, one at a time",
+                     take a snapshot, run `kubectl patch pv {} -p '{KEEP_VOLUME}'`, and when that has succeeded, delete the pod of each such claim, and wait until it is ready again before you delete the next",
                     being_deleted(claims),
                     volumes.join(" ")
                 )
