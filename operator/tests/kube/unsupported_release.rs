@@ -57,6 +57,15 @@ async fn an_old_agent_stalls_the_cluster_until_it_is_upgraded() {
 }
 
 #[tokio::test]
+async fn a_new_cluster_with_an_old_image_is_not_told_to_downgrade_the_operator() {
+    let platform = FakeKube::new(json!({"servers": 3, "image": UNSUPPORTED_RELEASE}));
+    rounds(&platform, 20).await;
+    let stalled = platform.world().condition("Stalled");
+    assert!(stalled.contains("delete the new cluster"), "{stalled}");
+    assert!(platform.world().cluster()["status"]["clusterID"].is_null());
+}
+
+#[tokio::test]
 async fn the_stall_lasts_while_the_old_agents_do_not_respond() {
     let platform = settled(json!({"servers": 1})).await;
     set_image(&platform, "demo-server-0", UNSUPPORTED_RELEASE);

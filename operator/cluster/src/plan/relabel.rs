@@ -91,7 +91,11 @@ pub(super) fn plan(context: &Context<'_>) -> (Option<RelabelState>, Vec<Task>) {
     let details = &context.snapshot.details;
     let mut writes = template_patches(context);
     match &details.metadata {
-        Some(Ok(listed)) => writes.extend(listed.iter().filter_map(|(kind, live)| metadata_patch(context, *kind, live))),
+        Some(Ok(listed)) => writes.extend(
+            listed
+                .iter()
+                .filter_map(|(kind, live)| metadata_patch(context, *kind, live)),
+        ),
         Some(Err(error)) => writes.push(Write::Fail(Error::NotYet(error.clone()))),
         None => {}
     }

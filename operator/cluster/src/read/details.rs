@@ -67,7 +67,12 @@ impl Reader<'_> {
     }
 
     /// Reads the details without which the step must not run.
-    async fn required(&self, snapshot: &Snapshot, needs: &Needs, details: &mut Details) -> Result<(), Error> {
+    async fn required(
+        &self,
+        snapshot: &Snapshot,
+        needs: &Needs,
+        details: &mut Details,
+    ) -> Result<(), Error> {
         if needs.support {
             details.support = Some(self.support(snapshot).await?);
         }

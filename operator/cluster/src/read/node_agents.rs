@@ -145,7 +145,10 @@ impl Reader<'_> {
     ) -> Result<Vec<Target>, String> {
         let wanted = operator_plan::live_settings::hash(&snapshot.cluster);
         let request = nodes_with_other_settings(&wanted);
-        let nodes = self.agents.call(leader, request, snapshot.management_token()).await;
+        let nodes = self
+            .agents
+            .call(leader, request, snapshot.management_token())
+            .await;
         let nodes = behind(&nodes.map_err(|error| error.to_string())?, &wanted)
             .map_err(|error| format!("the catalog cannot be read: {error}"))?;
         if nodes.is_empty() {
@@ -153,7 +156,10 @@ impl Reader<'_> {
         }
 
         // The outdated catalog nodes may be other agents, or their pods may be gone.
-        let pods = self.daemon_pods().await.map_err(|error| error.to_string())?;
+        let pods = self
+            .daemon_pods()
+            .await
+            .map_err(|error| error.to_string())?;
         let mut agents = node_agent_targets(snapshot, &pods);
         agents.retain(|agent| nodes.contains(&agent.node));
         Ok(agents)
@@ -182,8 +188,14 @@ impl Reader<'_> {
         let token = snapshot.management_token();
         let nodes = self.agents.call(leader, request, token).await.ok()?;
         let nodes: Vec<Value> = serde_json::from_str(&nodes).ok()?;
-        let marked = nodes.iter().filter(|node| node["Meta"][names::NODE_AGENT].is_string());
-        Some(marked.filter_map(|node| without_pods.take(node["Node"].as_str()?)).collect())
+        let marked = nodes
+            .iter()
+            .filter(|node| node["Meta"][names::NODE_AGENT].is_string());
+        Some(
+            marked
+                .filter_map(|node| without_pods.take(node["Node"].as_str()?))
+                .collect(),
+        )
     }
 }
 

@@ -55,10 +55,7 @@ impl Reader<'_> {
         Ok(live)
     }
 
-    pub(super) async fn ca_bundles(
-        &self,
-        snapshot: &Snapshot,
-    ) -> Result<LiveBundles, Refused> {
+    pub(super) async fn ca_bundles(&self, snapshot: &Snapshot) -> Result<LiveBundles, Refused> {
         let api: Api<ConfigMap> = if snapshot.watches_all_namespaces {
             Api::all(self.client.clone())
         } else {

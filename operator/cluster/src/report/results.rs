@@ -148,7 +148,11 @@ impl Results {
                     .map(|action| format!("security: {action}")),
             );
         }
-        lines.into_iter().map(LogLine::Info).chain(self.failures.iter().cloned()).collect()
+        lines
+            .into_iter()
+            .map(LogLine::Info)
+            .chain(self.failures.iter().cloned())
+            .collect()
     }
 
     fn add(&mut self, input: Input<'_>, failure: Failure, problems: &mut Problems) {
@@ -220,10 +224,14 @@ impl Results {
             }
             Purpose::NodeAgents => self.await_agents(input.intent, error.to_string()),
             Purpose::Revocation => {
-                self.failures.push(LogLine::Warning(format!("cannot change a management token: {error}")));
+                self.failures.push(LogLine::Warning(format!(
+                    "cannot change a management token: {error}"
+                )));
             }
             Purpose::Reconnect | Purpose::BestEffort => {
-                self.failures.push(LogLine::Debug(format!("an optional request failed: {error}")));
+                self.failures.push(LogLine::Debug(format!(
+                    "an optional request failed: {error}"
+                )));
             }
         }
     }

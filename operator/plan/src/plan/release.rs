@@ -1,7 +1,7 @@
 //! The oldest release that the operator supports. It leaves a cluster of an earlier release unchanged.
 
 use super::Stall;
-use crate::observe::Observed;
+use crate::observe::{BootstrapState, Observed};
 
 /// The oldest release whose agents and pods are supported.
 pub const OLDEST: &str = "0.7.0";
@@ -25,12 +25,14 @@ pub(super) fn require_upgrade(observed: &Observed) -> Option<Stall> {
         is_unsupported(version).then(|| Stall::UpgradeRequired {
             subject: name.clone(),
             version: Some(version.clone()),
+            is_new: matches!(observed.bootstrap, BootstrapState::Reserved(_)),
         })
     });
     of_agent.or_else(|| {
         Some(Stall::UpgradeRequired {
             subject: observed.unsupported_object.clone()?,
             version: None,
+            is_new: false,
         })
     })
 }

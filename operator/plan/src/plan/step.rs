@@ -508,6 +508,9 @@ pub enum Stall {
         /// The version that the agent reports. Absent for an object.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         version: Option<String>,
+        /// Whether the cluster is being formed, so that it has no data to upgrade.
+        #[serde(default)]
+        is_new: bool,
     },
     /// Servers cannot change to the image in the spec.
     ImageRefused {

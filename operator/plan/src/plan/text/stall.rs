@@ -296,6 +296,16 @@ impl Display for Cause<'_> {
             Stall::UpgradeRequired {
                 subject,
                 version: Some(version),
+                is_new: true,
+            } => write!(
+                f,
+                "{subject} runs release {version}, but this operator needs agents of {OLDEST} or later: delete the new cluster with its \
+                 volumes, and create it again with such an agent"
+            ),
+            Stall::UpgradeRequired {
+                subject,
+                version: Some(version),
+                is_new: false,
             } => write!(
                 f,
                 "{subject} runs release {version}, so this operator changes nothing: install operator {OLDEST}, \
@@ -304,6 +314,7 @@ impl Display for Cause<'_> {
             Stall::UpgradeRequired {
                 subject,
                 version: None,
+                ..
             } => write!(
                 f,
                 "{subject} is from a release before {OLDEST}, so this operator changes nothing: install operator {OLDEST}, \
