@@ -592,6 +592,7 @@ fn observed() -> impl Strategy<Value = Observed> {
             deleted_claims: Default::default(),
             lost_nodes: Default::default(),
             placement: Default::default(),
+            are_nodes_unreadable: false,
             foreign_volumes: None,
             unsupported_object: None,
             safety_snapshot: None,

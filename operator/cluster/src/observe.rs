@@ -159,6 +159,7 @@ pub(crate) fn observe(snapshot: &Snapshot) -> Result<Observation, Error> {
         deleted_claims: deleted_claims(snapshot, &desired),
         lost_nodes: lost_nodes::observe(snapshot, &desired, &placement),
         placement,
+        are_nodes_unreadable: snapshot.nodes.zones.is_none(),
         federation: federation::observe(snapshot),
         rollout: RolloutInput {
             workloads,

@@ -3,26 +3,27 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
 use clap::Args as ClapArgs;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::batch::v1::Job;
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod};
 use k8s_openapi::jiff::Timestamp;
-use kube::ResourceExt as _;
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams};
-use serde_json::Value;
+use kube::{Api, ResourceExt as _};
+use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use super::read::KubeContext;
 use super::servers::{ReplaceArgs, replace_server};
 use operator_api::crd::{ConsulCluster, MemberRole, MemberStatus, condition};
 use operator_api::names;
+use operator_kube::requests::pod_refusal;
 use operator_plan::common_metadata;
 use operator_plan::observe::SpareNode;
 use operator_plan::placement::keep_apart::{self, Move, node_of};
 use operator_plan::placement::node_check::{self, NodeCheck, scheduling_failure};
-use operator_plan::placement::{Domain, Location, Majority, Placement};
+use operator_plan::placement::{Domain, Location, Majority, Placement, ZONE_LABEL};
 use operator_plan::plan::hash;
 
 /// Role of the Job that checks for a node. The operator deletes the Jobs that have the role of its own checks.
@@ -85,7 +86,6 @@ pub async fn spread_servers(
         name,
         timeout: Duration::from_secs(args.timeout_seconds.into()),
     };
-    let mut last_moved = String::new();
     loop {
         let pods = context.servers(&spread.name).await?;
         let placement = placement(&cluster, &pods);
@@ -97,19 +97,19 @@ pub async fn spread_servers(
             let domain = domain.name();
             return crate::print(&format!("no {domain} holds a majority of the servers\n"));
         };
-        // Only a template without the terms of `keep_apart` allows this.
-        ensure!(
-            !majority.servers.contains(&last_moved.as_str()),
-            "the scheduler has put {last_moved} in {} {} although there is room elsewhere: cordon the nodes that have servers, and try again",
-            domain.name(),
-            majority.place
-        );
-        let pod = follower(&cluster, &pods, &majority).context("no follower can move")?;
-        last_moved = pod.name_any();
+        let pod = follower(&cluster, &pods, &majority)?;
+        let obstacle = spread.discard_obstacle(pod).await;
+        // Only a move within a zone can keep the volume.
+        if let (Some(why), Domain::Zone) = (&obstacle, domain) {
+            bail!("{why}");
+        }
+        spread
+            .await_spare_nodes(&cluster, &pods, domain, obstacle.is_none())
+            .await?;
 
-        let crowded = placement.crowded(&last_moved, domain);
-        spread.await_spare_node(&cluster, pod, &crowded).await?;
-        let moved = spread.move_server(pod, &crowded, domain).await;
+        let crowded = placement.crowded(&pod.name_any(), domain);
+        spread.steer(&crowded).await?;
+        let moved = spread.move_server(pod, &crowded, domain, obstacle).await;
         let released = spread.patch(&crowded, |_| keep_apart::release_patch());
         let released = released.await;
         cluster = spread.await_ready(&moved?).await?;
@@ -118,63 +118,175 @@ pub async fn spread_servers(
 }
 
 impl Spread<'_> {
-    /// Waits until a Job has run on a node that can take the server.
-    async fn await_spare_node(
+    /// Why this server's volume must not be discarded.
+    async fn discard_obstacle(&self, pod: &Pod) -> Option<String> {
+        let why = match self.volume(pod).await {
+            Ok(volume) if !node_check::is_retained(&volume) => return None,
+            Ok(_) => format!(
+                "with the reclaim policy Retain, a check for a spare volume would use it up: make sure that another node has one, cordon all unsuitable nodes, and run kubectl consulcluster replace {} --server {} --delete-volume",
+                self.name,
+                pod.name_any()
+            ),
+            Err(error) => format!(
+                "its reclaim policy is unknown: try again with permission to read PersistentVolumes ({error:#})"
+            ),
+        };
+        Some(format!(
+            "{} cannot move with its volume, and keeps it, because {why}",
+            pod.name_any()
+        ))
+    }
+
+    async fn volume(&self, pod: &Pod) -> anyhow::Result<PersistentVolume> {
+        let ordinal = names::number(&names::server(&self.name), &pod.name_any());
+        let name = names::claim(&self.name, ordinal.context("the pod has no ordinal")?);
+        let claim = self
+            .context
+            .api::<PersistentVolumeClaim>()
+            .get(&name)
+            .await?;
+        let volume = claim.spec.and_then(|spec| spec.volume_name);
+        let volumes = Api::<PersistentVolume>::all(self.context.client.clone());
+        Ok(volumes
+            .get(&volume.context("the claim is not bound")?)
+            .await?)
+    }
+
+    /// Finds a place for every move that is still needed, because some of the moves alone gain nothing.
+    async fn await_spare_nodes(
         &self,
         cluster: &ConsulCluster,
-        pod: &Pod,
-        crowded: &BTreeMap<String, Domain>,
+        pods: &[Pod],
+        domain: Domain,
+        may_discard: bool,
     ) -> anyhow::Result<()> {
-        let server = pod.name_any();
+        let set = self.stateful_set().await?.spec.unwrap_or_default();
+        let claim = set.volume_claim_templates.iter().flatten().next();
+
+        let mut planned = placement(cluster, pods);
+        while let Some(majority) = planned.majority(domain) {
+            let server = follower(cluster, pods, &majority)?.name_any();
+            let crowded = planned.crowded(&server, domain);
+            let place = |(other, domain): (&String, &Domain)| {
+                Some((*domain, planned.0.get(other)?.place(*domain)?.to_owned()))
+            };
+            let reserved: Vec<_> = crowded.iter().filter_map(place).collect();
+            let check = NodeCheck {
+                cluster,
+                template: &set.template,
+                claim: if may_discard { claim } else { None },
+                pod: &server,
+                crowded: &crowded,
+                reserved: &reserved,
+            };
+
+            let node = self.await_spare_node(&check).await?;
+            let zone = match domain {
+                Domain::Node => None,
+                Domain::Zone => Some(self.zone(&node).await?),
+            };
+            planned.0.insert(server, Location { node, zone });
+        }
+        Ok(())
+    }
+
+    async fn zone(&self, node: &str) -> anyhow::Result<String> {
+        let nodes = Api::<Node>::all(self.context.client.clone());
+        let found = nodes.get_metadata(node).await;
+        let found = found.with_context(|| format!("cannot read the zone of node {node}"))?;
+        let zone = found.labels().get(ZONE_LABEL).cloned();
+        zone.with_context(|| format!("node {node} has no zone: give it the label {ZONE_LABEL}"))
+    }
+
+    async fn stateful_set(&self) -> anyhow::Result<StatefulSet> {
+        let name = names::server(&self.name);
+        let set = self.context.api::<StatefulSet>().get(&name).await;
+        set.with_context(|| format!("cannot read StatefulSet {name}"))
+    }
+
+    /// Waits until a Job has run on a node that can take the server, and returns that node.
+    async fn await_spare_node(&self, check: &NodeCheck<'_>) -> anyhow::Result<String> {
+        let server = check.pod;
         crate::print(&format!("looking for a node that can take {server}\n"))?;
 
-        let sets = self.context.api::<StatefulSet>();
-        let set = sets.get(&names::server(&self.name)).await?;
-        let check = NodeCheck {
-            cluster,
-            template: &set.spec.unwrap_or_default().template,
-            pod: &server,
-            crowded,
-        };
         let name = names::node_check(&self.name, &hash(&Timestamp::now().to_string()));
         let mut job = check.job(&name, ROLE);
-        common_metadata::add(&mut job.metadata, &cluster.spec.common_metadata);
+        common_metadata::add(&mut job.metadata, &check.cluster.spec.common_metadata);
         // Blocking the owner's deletion can need a permission that users lack.
         for owner in job.owner_references_mut() {
             owner.block_owner_deletion = None;
         }
-        // Ends the Job if this command is interrupted.
-        let deadline = i64::try_from(self.timeout.as_secs().max(1))?;
+        // Ends the Job if this command is interrupted, but not before the last poll.
+        let deadline = i64::try_from(self.timeout.as_secs() + 60)?;
         job.spec.get_or_insert_default().active_deadline_seconds = Some(deadline);
 
         let jobs = self.context.api::<Job>();
         let created = jobs.create(&PostParams::default(), &job).await;
-        created.with_context(|| format!("cannot create Job {name}"))?;
+        let job = created.with_context(|| format!("cannot create Job {name}"))?;
 
         let own = ListParams::default().labels(&names::pod_selector(&self.name, ROLE));
         let is_of_job = |pod: &&Pod| pod.owner_references().iter().any(|job| job.name == name);
-        let mut why = format!("Job {name} has created no pod");
         let deadline = Instant::now() + self.timeout;
-        let is_found = loop {
+        let found = loop {
             let pods = self.context.api::<Pod>().list(&own).await?;
-            match pods.iter().find(is_of_job).map(node_check::result) {
-                Some(SpareNode::Found) => break true,
-                Some(SpareNode::Missing(text)) => why = text,
-                Some(SpareNode::Unchecked) | None => {}
+            let pod = pods.iter().find(is_of_job);
+            let result = pod.map(node_check::result);
+            if result == Some(SpareNode::Found) {
+                break Ok(pod.and_then(node_of).unwrap_or_default().to_owned());
             }
             if !pause_before(deadline).await {
-                break false;
+                break Err(result);
             }
         };
 
         if let Err(error) = jobs.delete(&name, &DeleteParams::background()).await {
             tracing::debug!(%error, "cannot delete the Job; it will expire");
         }
-        ensure!(
-            is_found,
-            "{server} stays where it is, because no node can take it without forming a majority: add a node, and try again ({why})"
-        );
-        Ok(())
+        match found {
+            Ok(node) => Ok(node),
+            Err(Some(SpareNode::Missing(why))) => bail!(
+                "the command stops, because no node can take {server} without forming a majority: add a node, and try again ({why})"
+            ),
+            Err(_) => {
+                let refusal = pod_refusal(self.context.api(), &job.metadata).await;
+                let why = refusal
+                    .ok()
+                    .flatten()
+                    .unwrap_or_else(|| "see its Events".to_owned());
+                bail!(
+                    "the command stops, because Job {name} has created no pod: allow that pod, and try again ({why})"
+                )
+            }
+        }
+    }
+
+    /// Waits until the StatefulSet keeps new pods away from these pods, once they have the label.
+    async fn steer(&self, crowded: &BTreeMap<String, Domain>) -> anyhow::Result<()> {
+        let deadline = Instant::now() + self.timeout;
+        loop {
+            let set = self.stateful_set().await?;
+            if keep_apart::is_enforced(&set, &self.name, crowded) {
+                return Ok(());
+            }
+
+            let name = set.name_any();
+            if !keep_apart::is_in_trial(&set)
+                && let Some(mut patch) = keep_apart::template_patch(&set, &self.name, crowded)
+            {
+                patch["metadata"] = json!({"resourceVersion": set.resource_version()});
+                let sets = self.context.api::<StatefulSet>();
+                let patched = sets
+                    .patch(&name, &PatchParams::default(), &Patch::Merge(patch))
+                    .await;
+                if !matches!(&patched, Err(kube::Error::Api(status)) if status.code == 409) {
+                    patched.with_context(|| format!("cannot change StatefulSet {name}"))?;
+                }
+            }
+            ensure!(
+                pause_before(deadline).await,
+                "the command stops, because StatefulSet {name} is being updated: try again when the cluster is Ready"
+            );
+        }
     }
 
     /// Gives the server a pod on another node, and returns that pod.
@@ -183,6 +295,7 @@ impl Spread<'_> {
         pod: &Pod,
         crowded: &BTreeMap<String, Domain>,
         domain: Domain,
+        discard_obstacle: Option<String>,
     ) -> anyhow::Result<Pod> {
         let mut current = pod.clone();
         // A network volume can follow the server to another node, but not to another zone.
@@ -191,6 +304,9 @@ impl Spread<'_> {
             if node_of(&current).is_some_and(|node| Some(node) != node_of(pod)) {
                 return Ok(current);
             }
+        }
+        if let Some(why) = discard_obstacle {
+            bail!("{why}");
         }
         self.restart(&current, crowded, true).await
     }
@@ -299,9 +415,10 @@ fn follower<'a>(
     cluster: &ConsulCluster,
     pods: &'a [Pod],
     majority: &Majority<'_>,
-) -> Option<&'a Pod> {
-    pods.iter().rfind(|pod| {
+) -> anyhow::Result<&'a Pod> {
+    let found = pods.iter().rfind(|pod| {
         let role = member(cluster, pod).and_then(|member| member.role);
         majority.servers.contains(&pod.name_any().as_str()) && role != Some(MemberRole::Leader)
-    })
+    });
+    found.context("no follower can move")
 }

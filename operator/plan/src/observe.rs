@@ -92,6 +92,9 @@ pub struct Observed {
     /// The Kubernetes node and zone of each server, by the server's node name.
     #[serde(skip_serializing_if = "Placement::is_empty")]
     pub placement: Placement,
+    /// Whether the servers' Nodes could not be read, so that a missing zone in `placement` means nothing.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub are_nodes_unreadable: bool,
     /// The other datacenters. Ignored without `spec.federation`.
     #[serde(skip_serializing_if = "Federation::is_empty")]
     pub federation: Federation,

@@ -69,7 +69,8 @@ impl Domain {
 }
 
 impl Location {
-    fn place(&self, domain: Domain) -> Option<&str> {
+    /// The name of the node or zone.
+    pub fn place(&self, domain: Domain) -> Option<&str> {
         match domain {
             Domain::Node => Some(&self.node),
             Domain::Zone => self.zone.as_deref(),

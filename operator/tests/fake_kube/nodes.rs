@@ -27,6 +27,8 @@ const DEFAULT_ZONE: &str = "west";
 pub(crate) struct Nodes {
     /// Whether volumes can be attached to any node of their zone.
     pub(crate) volumes_move: bool,
+    /// The reclaim policy of all PersistentVolumes.
+    pub(crate) reclaim_policy: &'static str,
     /// Number of further nodes that are unreachable, and have no agent.
     pub(crate) other_lost: usize,
     /// Whether the deletion of a pod without a grace period fails.
@@ -52,6 +54,7 @@ impl Default for Nodes {
         let objects = names.map(|name| (name.clone(), new_node(&name, DEFAULT_ZONE)));
         Nodes {
             volumes_move: false,
+            reclaim_policy: "Delete",
             other_lost: 0,
             refuses_forced_deletions: false,
             are_dedicated: true,

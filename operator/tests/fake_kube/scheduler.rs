@@ -68,6 +68,10 @@ impl Scheduler<'_> {
             "Too many pods"
         } else if !matches_node(&self.volume["spec"]["nodeAffinity"]["required"], node) {
             "node(s) didn't match PersistentVolume's node affinity"
+        } else if labels(node)["storage"] == "full"
+            && items(&self.pod["spec"]["volumes"]).any(|volume| volume["ephemeral"].is_object())
+        {
+            "node(s) did not have enough free storage"
         } else if self
             .constraints("DoNotSchedule")
             .any(|constraint| self.exceeds_skew(constraint, node))

@@ -89,7 +89,8 @@ impl World {
 
     /// The PersistentVolume of this name.
     pub(super) fn volume(&self, name: &str) -> Value {
-        let mut volume = json!({"metadata": {"name": name}, "spec": {}});
+        let spec = json!({"persistentVolumeReclaimPolicy": self.nodes.reclaim_policy});
+        let mut volume = json!({"metadata": {"name": name}, "spec": spec});
         let node = match self.nodes.volumes.get(name) {
             Some(node) => node.clone(),
             None if self.nodes.are_dedicated => dedicated_node(name.trim_start_matches("pv-data-")),

@@ -6,7 +6,7 @@ use operator::cli::{SpreadArgs, spread_servers};
 use serde_json::{Value, json};
 
 use crate::ended;
-use crate::fake_kube::{Autoscaler, FakeKube, PLACE, World};
+use crate::fake_kube::{Admission, Autoscaler, FakeKube, PLACE, World};
 use crate::image_check::{settle, settled};
 use crate::security::{pods, unprotected};
 use crate::timeline::Timeline;
@@ -64,15 +64,27 @@ fn discourage(world: &mut World, node: &str) {
 
 /// Runs until the cluster is stalled for lack of a node. No claim may change.
 async fn await_stall(platform: &FakeKube) {
+    await_stall_with(platform, "nodes are available").await;
+}
+
+async fn await_stall_with(platform: &FakeKube, text: &str) {
     let before = claims(&platform.world());
     let is_stalled = |world: &World| {
         assert_eq!(claims(world), before);
         let stalled = world.condition("Stalled");
-        stalled.contains("keeps its volume until") && stalled.contains("nodes are available")
+        stalled.contains("keeps its volume") && stalled.contains(text)
     };
     Timeline::new(platform)
         .until("the stall", 500, is_stalled)
         .await;
+}
+
+/// A cluster on the nodes a, b and c that has lost c, and has the spare node d.
+async fn with_spare_node(spec: Value) -> FakeKube {
+    let platform = cluster_on(THREE_NODES, spec).await;
+    platform.world().add_node("d", "");
+    platform.world().power_off("c");
+    platform
 }
 
 async fn await_recovery(platform: &FakeKube) {
@@ -146,7 +158,10 @@ async fn servers_on_one_node_are_ready_and_have_no_failure_tolerance() {
 
 #[tokio::test]
 async fn a_zone_with_a_majority_is_reported_if_nodes_can_be_read() {
-    for (forbidden, expected) in [("", "False QuorumInOneZone"), ("nodes", "True")] {
+    for (forbidden, expected) in [
+        ("", "False QuorumInOneZone"),
+        ("nodes", "Unknown ZonesUnknown"),
+    ] {
         let platform = FakeKube::new(unprotected(3));
         platform
             .world()
@@ -199,6 +214,107 @@ async fn a_lost_server_moves_to_a_spare_node_that_the_scheduler_would_avoid() {
     platform.world().node_mut("d")["status"]["allocatable"]["pods"] = json!("1");
     await_recovery(&platform).await;
     assert_eq!(nodes(&platform.world()), ["a", "b", "d"]);
+}
+
+#[tokio::test]
+async fn a_lost_server_keeps_its_volume_until_a_node_has_storage_for_a_new_one() {
+    let platform = with_spare_node(replacing()).await;
+    platform.world().node_mut("d")["metadata"]["labels"]["storage"] = json!("full");
+    await_stall_with(&platform, "enough free storage").await;
+
+    platform.world().node_mut("d")["metadata"]["labels"]["storage"] = json!("free");
+    await_recovery(&platform).await;
+}
+
+#[tokio::test]
+async fn a_lost_server_keeps_a_volume_whose_spare_a_check_would_use_up() {
+    let platform = with_spare_node(replacing()).await;
+    platform.world().nodes.reclaim_policy = "Retain";
+    await_stall_with(&platform, "reclaim policy Retain").await;
+    assert!(!has_leftovers(&platform.world()));
+}
+
+#[tokio::test]
+async fn a_lost_server_is_steered_without_a_restart_of_the_others() {
+    let platform = cluster_on(THREE_NODES, unprotected(3)).await;
+    let before = pods(&platform);
+    platform
+        .world()
+        .change("recovery", replacing()["recovery"].clone());
+    platform.world().add_node("d", "");
+    discourage(&mut platform.world(), "d");
+    platform.world().power_off("c");
+    platform.world().skip(60);
+    await_recovery(&platform).await;
+
+    assert_eq!(nodes(&platform.world()), ["a", "b", "d"]);
+    let kept = pods(&platform)
+        .into_iter()
+        .filter(|pod| before.contains(pod));
+    assert_eq!(kept.count(), 2);
+}
+
+#[tokio::test]
+async fn a_lost_server_keeps_its_volume_while_a_spread_constraint_excludes_the_spare_node() {
+    let labels = json!({"consulcluster.dev/cluster": "demo", "consulcluster.dev/role": "server"});
+    let mut spec = replacing();
+    spec["topologySpreadConstraints"] = json!([{"maxSkew": 1, "topologyKey": "rack",
+        "whenUnsatisfiable": "DoNotSchedule", "labelSelector": {"matchLabels": labels}}]);
+    let platform = FakeKube::new(spec);
+    platform.world().use_nodes(&[]);
+    let add = |node: &str, rack: &str| {
+        platform.world().add_node(node, "");
+        platform.world().node_mut(node)["metadata"]["labels"]["rack"] = json!(rack);
+    };
+    for node in ["a", "b", "c"] {
+        add(node, node);
+    }
+    settle(&platform).await;
+
+    add("d", "a");
+    platform.world().power_off("c");
+    await_stall_with(&platform, "topology spread").await;
+
+    add("e", "c");
+    await_recovery(&platform).await;
+}
+
+#[tokio::test]
+async fn a_server_that_tolerates_its_lost_node_is_replaced_once_the_node_is_deleted() {
+    let mut spec = replacing();
+    spec["tolerations"] = json!([{"operator": "Exists"}]);
+    let platform = with_spare_node(spec).await;
+    await_stall_with(&platform, "delete the Node").await;
+
+    platform.world().remove_node("c");
+    await_recovery(&platform).await;
+}
+
+#[tokio::test]
+async fn a_quota_that_refuses_the_check_is_reported() {
+    let platform = with_spare_node(replacing()).await;
+    platform.world().admission = Admission::FullQuota;
+    await_stall_with(&platform, "exceeded quota").await;
+
+    platform.world().admission = Admission::Accepts;
+    await_recovery(&platform).await;
+}
+
+#[tokio::test]
+async fn a_check_that_is_stuck_on_a_failed_node_is_repeated() {
+    let platform = with_spare_node(replacing()).await;
+    platform.world().node_mut("d")["spec"]["unschedulable"] = json!(true);
+    await_stall(&platform).await;
+
+    platform.world().node_mut("d")["spec"]["unschedulable"] = json!(false);
+    platform.world().power_off("d");
+    Timeline::new(&platform)
+        .until("the binding", 30, |world| !world.pods_on("d").is_empty())
+        .await;
+
+    platform.world().add_node("e", "");
+    platform.world().skip(600);
+    await_recovery(&platform).await;
 }
 
 #[tokio::test]
@@ -280,7 +396,18 @@ async fn spread_discards_no_volume_until_nodes_exist_and_then_separates_the_serv
     assert_eq!(pods(&platform), before);
 
     platform.world().add_node("b", "");
+    spread(&platform, false).await.unwrap_err();
+    assert_eq!(pods(&platform), before);
+
     platform.world().add_node("c", "");
+    let before = claims(&platform.world());
+    platform.world().nodes.reclaim_policy = "Retain";
+    let refusal = spread(&platform, false).await.unwrap_err().to_string();
+    assert!(refusal.contains("Retain"), "{refusal}");
+    assert_eq!(claims(&platform.world()), before);
+
+    platform.world().nodes.reclaim_policy = "Delete";
+    discourage(&mut platform.world(), "c");
     spread(&platform, false).await.unwrap();
 
     let world = platform.world();
@@ -301,6 +428,9 @@ async fn spread_keeps_volumes_within_a_zone_and_replaces_them_across_zones() {
     assert_eq!(claims(&platform.world()), before);
 
     platform.world().add_node("d", "y");
+    spread(&platform, true).await.unwrap_err();
+    assert_eq!(claims(&platform.world()), before);
+
     platform.world().add_node("e", "z");
     spread(&platform, true).await.unwrap();
     assert!(platform.world().condition("Spread").starts_with("True"));

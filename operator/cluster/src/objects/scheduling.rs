@@ -40,28 +40,26 @@ fn separate_servers(
     let has_required = required.is_some_and(|terms| !terms.is_empty());
     let has_preferred = preferred.is_some_and(|terms| !terms.is_empty());
 
-    // Not by default, because GKE Autopilot refuses any required anti-affinity in a pod with the default CPU request.
-    let replaces_servers = cluster
-        .spec
-        .recovery
-        .replace_lost_server_after_seconds
-        .is_some();
-    if !same.map_or(has_required || replaces_servers, has_keep_apart_terms) {
-        return;
-    }
+    let live = same.map(|live| live.spec.clone().unwrap_or_default());
     let pod = template.pod();
-    keep_apart::required_terms(pod).extend(keep_apart::terms(name));
 
     // A preference for separate zones cannot override the user's rules if all of them are required.
-    if has_required && !has_preferred && pod.topology_spread_constraints.is_none() {
+    let prefers_zones = live
+        .as_ref()
+        .is_none_or(|live| live.topology_spread_constraints.is_some());
+    if prefers_zones && has_required && !has_preferred && pod.topology_spread_constraints.is_none()
+    {
         pod.topology_spread_constraints = Some(vec![defaults::zone_spread(name)]);
     }
-}
 
-fn has_keep_apart_terms(template: &PodTemplateSpec) -> bool {
-    let mut pod = template.spec.clone().unwrap_or_default();
-    let terms = keep_apart::required_terms(&mut pod);
-    terms.iter().any(keep_apart::is_term)
+    // Keep the terms that the move of a server has added.
+    let mut live = live.unwrap_or_default();
+    for term in keep_apart::required_terms(&mut live)
+        .drain(..)
+        .filter(keep_apart::is_term)
+    {
+        keep_apart::required_terms(pod).push(term);
+    }
 }
 
 /// Names the operator's own `emptyDir` volumes. The user's volumes are not in the typed template, and may hold data.
@@ -92,7 +90,9 @@ mod tests {
 
     #[test]
     fn a_template_without_the_defaults_gets_them_only_with_its_next_revision() {
-        let cluster = cluster("{recovery: {replaceLostServerAfterSeconds: 60}}");
+        let cluster = cluster(
+            "{affinity: {podAntiAffinity: {requiredDuringSchedulingIgnoredDuringExecution: [{topologyKey: rack}]}}}",
+        );
         for role in [PodRole::Servers, PodRole::Clients] {
             let with_defaults = |same: Option<&PodTemplateSpec>| {
                 let mut template = unnamed(&cluster, "agent:1", role);
@@ -103,6 +103,7 @@ mod tests {
             let new = with_defaults(None);
 
             assert_ne!(new, old);
+            assert!(!format!("{new:?}").contains(keep_apart::LABEL));
             assert_eq!(with_defaults(Some(&old)), old);
             assert_eq!(with_defaults(Some(&new)), new);
         }

@@ -12,7 +12,7 @@ use super::placement::Relocation;
 use crate::pod_status;
 use crate::snapshot::Snapshot;
 use operator_plan::observe::{LostNode, Running, SpareNode};
-use operator_plan::placement::{HOSTNAME_LABEL, Placement, node_check};
+use operator_plan::placement::{HOSTNAME_LABEL, Placement};
 use operator_plan::plan::Desired;
 
 /// Taints of nodes that were stopped on purpose, such as those that AKS deallocates instead of deleting them.
@@ -27,8 +27,10 @@ const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 /// The observed state of Kubernetes nodes. Only `zones` is filled in unless a server may have lost its node.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct NodeReport {
-    /// The zones of the servers' nodes, by node name.
-    pub zones: BTreeMap<String, String>,
+    /// The zones of the servers' nodes, by node name. `None` if Nodes cannot be read.
+    pub zones: Option<BTreeMap<String, String>>,
+    /// Why Jobs that look for a spare node have no pod, by Job name.
+    pub check_refusals: BTreeMap<String, String>,
     /// The zone of each unscheduled server's volume, by the server's ordinal.
     pub volume_zones: BTreeMap<usize, String>,
     /// The node of each affected server, by the server's ordinal.
@@ -47,6 +49,8 @@ pub(crate) struct ServerNode {
     pub nodes: Vec<Node>,
     /// Name of the PersistentVolume, if it cannot move.
     pub local_volume: Option<String>,
+    /// Whether the PersistentVolume has the reclaim policy `Retain`.
+    pub is_volume_retained: bool,
 }
 
 /// A reference to one node, from a pod or a volume.
@@ -95,19 +99,14 @@ pub(super) fn observe(
             // The check had passed before the interruption, and waiting cannot save the volume.
             SpareNode::Found
         } else {
-            Relocation::new(snapshot, desired, placement, &server).spare_node(snapshot)
+            let node = snapshot.nodes.server_nodes.get(&ordinal)?;
+            Relocation::new(snapshot, desired, placement, &server).spare_node(snapshot, node)
         };
         Some((server, lost))
     };
     lost_by_ordinal(snapshot, &snapshot.nodes)
         .filter_map(with_spare_node)
         .collect()
-}
-
-/// Whether a check for a spare node is still waiting for one.
-pub(crate) fn awaits_spare_node(snapshot: &Snapshot) -> bool {
-    let mut checks = snapshot.objects.node_checks.iter();
-    checks.any(|pod| node_check::result(pod) != SpareNode::Found)
 }
 
 /// Extends the problem of an unscheduled server with the zone that its volume needs.

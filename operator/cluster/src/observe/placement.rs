@@ -5,13 +5,17 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 
+use super::lost_nodes::ServerNode;
 use crate::names;
 use crate::objects::Workload as _;
 use crate::snapshot::Snapshot;
 use operator_plan::observe::SpareNode;
-use operator_plan::placement::keep_apart::node_of;
+use operator_plan::placement::keep_apart::{self, node_of};
 use operator_plan::placement::{Domain, Location, Placement, node_check};
 use operator_plan::plan::{Desired, hash};
+
+/// The remedy if the operator does not discard a volume.
+const BY_HAND: &str = "replace the volume by hand, as the manual's recovery page describes";
 
 /// What a node must offer to take a lost server.
 pub(crate) struct Relocation {
@@ -36,7 +40,11 @@ pub(super) fn observe(snapshot: &Snapshot, desired: &Desired) -> Placement {
         };
         // The Node object of a lost server may have been deleted.
         let former_zone = recorded.filter(|former| former.node == node);
-        let zone = snapshot.nodes.zones.get(node).cloned();
+        let zone = snapshot
+            .nodes
+            .zones
+            .as_ref()
+            .and_then(|zones| zones.get(node).cloned());
         let location = Location {
             node: node.to_owned(),
             zone: zone.or(former_zone.and_then(|former| former.zone)),
@@ -61,18 +69,55 @@ impl Relocation {
         let crowded: BTreeMap<_, _> = crowded.into_iter().filter_map(pod_name).collect();
 
         let revision = snapshot.objects.servers.as_ref().map(|set| set.revision());
-        let question = serde_json::json!([server, placement, revision]).to_string();
+        // A new name also replaces a check that is stuck. Kubernetes never ends a Job whose pod is on a lost node.
+        let period = snapshot.now.as_second() / node_check::SECONDS_MAX;
+        let question = serde_json::json!([server, placement, revision, period]).to_string();
         Relocation {
             job: names::node_check(&snapshot.name, &hash(&question)),
             crowded,
         }
     }
 
-    /// The result of the check so far.
-    pub(super) fn spare_node(&self, snapshot: &Snapshot) -> SpareNode {
+    /// The result of the check so far, for a server on this lost node.
+    pub(super) fn spare_node(&self, snapshot: &Snapshot, lost: &ServerNode) -> SpareNode {
+        if let Some(why) = self.refusal(snapshot, lost) {
+            return SpareNode::Refused(why);
+        }
+
         let mut pods = snapshot.objects.node_checks.iter();
-        let pod = pods.find(|pod| job_of(pod) == Some(self.job.as_str()));
-        pod.map_or(SpareNode::Unchecked, node_check::result)
+        let Some(pod) = pods.find(|pod| job_of(pod) == Some(self.job.as_str())) else {
+            let refusal = snapshot.nodes.check_refusals.get(&self.job);
+            return refusal.map_or(SpareNode::Unchecked, |why| {
+                SpareNode::Refused(format!("the Job that looks for another node cannot create its pod: allow that pod, or {BY_HAND} ({why})"))
+            });
+        };
+
+        let set = snapshot.objects.servers.as_ref();
+        let is_steered =
+            set.is_some_and(|set| keep_apart::is_enforced(set, &snapshot.name, &self.crowded));
+        match node_check::result(pod) {
+            SpareNode::Found if !is_steered => SpareNode::Unsteered,
+            result => result,
+        }
+    }
+
+    /// Why no check can show that the server will run in a suitable place.
+    fn refusal(&self, snapshot: &Snapshot, lost: &ServerNode) -> Option<String> {
+        let set = snapshot.objects.servers.as_ref()?;
+        let pod = set.template()?.spec.as_ref()?;
+        if lost.is_volume_retained {
+            Some(format!(
+                "with the reclaim policy Retain, a check for a spare volume would use it up: make sure that another node has one, and {BY_HAND}"
+            ))
+        } else if !lost.nodes.is_empty() && node_check::tolerates_lost_nodes(pod) {
+            Some("its tolerations allow its new pod on that node too: if the node will not return, delete the Node object".to_owned())
+        } else if !self.crowded.is_empty() && keep_apart::is_in_trial(set) {
+            Some(format!(
+                "its new pod cannot be kept away from the other servers during a rollout: revert the change, or {BY_HAND}"
+            ))
+        } else {
+            None
+        }
     }
 }
 

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::{Context, Purpose, Task};
 use crate::names;
-use crate::objects::{Kind, Workload as _};
+use crate::objects::{Kind, Workload as _, claim_template};
 use crate::observe::placement::{Relocation, job_of};
 use operator_apply::Write;
 use operator_plan::autoscalers::DO_NOT_DISRUPT;
@@ -20,12 +20,13 @@ use operator_plan::plan::{Step, server_needing_node};
 /// Annotation of the only server's pod: the keys of [`DO_NOT_DISRUPT`] that the operator has added, separated by commas.
 const PROTECTED_BY: &str = "consulcluster.dev/only-server";
 
-/// Starts the check that a lost server waits for, deletes all other checks, and ends the separation after a move.
+/// Prepares the move of a lost server, deletes all other checks, and ends the separation after a move.
 pub(super) fn tasks(context: &Context<'_>) -> Vec<Task> {
     let server = server_needing_node(&context.state);
     let wanted = server.map(|server| relocation(context, server).job);
 
     let pods = context.objects.node_checks.iter();
+    let pods = pods.filter(|pod| pod.metadata.deletion_timestamp.is_none());
     let jobs: BTreeSet<&str> = pods.filter_map(job_of).collect();
     let unneeded = jobs
         .into_iter()
@@ -37,7 +38,7 @@ pub(super) fn tasks(context: &Context<'_>) -> Vec<Task> {
         })
         .collect();
 
-    writes.extend(server.and_then(|server| start_check(context, server)));
+    writes.extend(server.and_then(|server| prepare_move(context, server)));
     writes.extend(release(context));
     let tasks = writes.into_iter();
     tasks
@@ -96,20 +97,29 @@ fn relocation(context: &Context<'_>, server: &str) -> Relocation {
     Relocation::new(context.snapshot, context.desired, placement, server)
 }
 
-fn start_check(context: &Context<'_>, server: &str) -> Option<Write> {
-    if context.observed.lost_nodes.get(server)?.spare_node != SpareNode::Unchecked {
-        return None;
-    }
-
+/// Starts the check, and makes the template steer the server once the check has passed.
+fn prepare_move(context: &Context<'_>, server: &str) -> Option<Write> {
+    let set = context.objects.servers.as_ref()?;
     let relocation = relocation(context, server);
-    let check = NodeCheck {
-        cluster: context.cluster,
-        template: context.objects.servers.as_ref()?.template()?,
-        pod: &names::server_pod(context.name, context.desired.server_ordinal(server)?),
-        crowded: &relocation.crowded,
-    };
-    let job = check.job(&relocation.job, names::NODE_CHECK);
-    Some(Write::Create(context.manifest(&job)))
+    match context.observed.lost_nodes.get(server)?.spare_node {
+        SpareNode::Unchecked => {
+            let check = NodeCheck {
+                cluster: context.cluster,
+                template: set.template()?,
+                claim: claim_template(set),
+                pod: &names::server_pod(context.name, context.desired.server_ordinal(server)?),
+                crowded: &relocation.crowded,
+                reserved: &[],
+            };
+            let job = check.job(&relocation.job, names::NODE_CHECK);
+            Some(Write::Create(context.manifest(&job)))
+        }
+        SpareNode::Unsteered => {
+            let patch = keep_apart::template_patch(set, context.name, &relocation.crowded)?;
+            Some(Write::patch(Kind::StatefulSet, &set.metadata, patch))
+        }
+        SpareNode::Missing(_) | SpareNode::Refused(_) | SpareNode::Found => None,
+    }
 }
 
 /// Removes the labels of a move that is over. Each patch fails if the plugin has begun another move in the meantime.

@@ -3,17 +3,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use futures::future::join_all;
+use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod};
-use kube::Api;
 use kube::api::ListParams;
+use kube::{Api, ResourceExt as _};
 
-use super::{Reader, or_refusal};
-use crate::Error;
+use super::{Reader, or_refusal, pod_refusal};
 use crate::observe::lost_nodes::{self, NodeReference, NodeReport, ServerNode};
 use crate::snapshot::Snapshot;
-use operator_plan::placement::ZONE_LABEL;
+use crate::{Error, names, targets};
 use operator_plan::placement::keep_apart::node_of;
+use operator_plan::placement::{ZONE_LABEL, node_check};
 
 /// Number of nodes in one page. A Node object can be 50 KB, and there may be thousands.
 const PAGE_SIZE: u32 = 100;
@@ -29,25 +29,41 @@ impl Reader<'_> {
             },
         };
         report.zones = self.zones(snapshot).await;
+        if lost_nodes::is_any_due(snapshot, &report) {
+            report.check_refusals = self.node_check_refusals().await?;
+        }
         Ok(report)
     }
 
-    /// The zones of the servers' nodes. A failed request stops no reconcile: the zone in the status is then kept.
-    async fn zones(&self, snapshot: &Snapshot) -> BTreeMap<String, String> {
+    /// The zones of the servers' nodes. The first failed request ends the reading, but no reconcile: the zones in the status are
+    /// then kept.
+    async fn zones(&self, snapshot: &Snapshot) -> Option<BTreeMap<String, String>> {
         let pods = snapshot.objects.server_pods(self.name);
         let nodes: BTreeSet<&str> = pods.filter_map(|(_, pod)| node_of(pod)).collect();
 
         let api: Api<Node> = Api::all(self.client.clone());
-        let reads: Vec<_> = nodes.iter().map(|node| api.get_metadata(node)).collect();
-        let found = join_all(reads).await.into_iter().flatten();
-        found
-            .filter_map(|node| {
-                Some((
-                    node.metadata.name?,
-                    node.metadata.labels?.remove(ZONE_LABEL)?,
-                ))
-            })
-            .collect()
+        let mut zones = BTreeMap::new();
+        for name in nodes {
+            let node = api.get_metadata_opt(name).await.ok()?;
+            if let Some(zone) = node.and_then(|node| node.metadata.labels?.remove(ZONE_LABEL)) {
+                zones.insert(name.to_owned(), zone);
+            }
+        }
+        Some(zones)
+    }
+
+    /// Why checks for a spare node have no pod, for example because of a quota. The reason is only in the Events of their Jobs.
+    async fn node_check_refusals(&self) -> Result<BTreeMap<String, String>, Error> {
+        let params = targets::pods_of_role(self.name, names::NODE_CHECK);
+        let jobs = or_refusal(self.api::<Job>().list(&params).await)?;
+
+        let mut refusals = BTreeMap::new();
+        for job in jobs.into_iter().flatten() {
+            if let Some(refusal) = pod_refusal(self.api(), &job.metadata).await? {
+                refusals.insert(job.name_any(), refusal);
+            }
+        }
+        Ok(refusals)
     }
 
     async fn read_nodes(&self, snapshot: &Snapshot) -> kube::Result<NodeReport> {
@@ -62,8 +78,7 @@ impl Reader<'_> {
             }
         }
 
-        // The wait for a spare node can be long, and no server is replaced during it.
-        if lost_nodes::is_any_due(snapshot, &report) && !lost_nodes::awaits_spare_node(snapshot) {
+        if lost_nodes::is_any_due(snapshot, &report) {
             report.are_most_nodes_lost = self.are_most_nodes_lost().await?;
         }
         Ok(report)
@@ -114,6 +129,7 @@ impl Reader<'_> {
             node_name,
             nodes,
             local_volume,
+            is_volume_retained: volume.is_some_and(node_check::is_retained),
         }))
     }
 

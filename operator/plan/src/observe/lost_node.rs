@@ -28,6 +28,10 @@ pub enum SpareNode {
     Unchecked,
     /// No such node was found so far, for this reason.
     Missing(String),
+    /// The volume must not be discarded, whatever nodes there are. The text has the reason and the remedy.
+    Refused(String),
+    /// The check has run on such a node, but the pod template does not steer the server there yet.
+    Unsteered,
     /// The check has run on such a node.
     Found,
 }

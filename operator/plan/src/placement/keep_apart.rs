@@ -1,14 +1,19 @@
 //! Keeps the new pod of a server that moves away from certain other servers.
 //!
-//! A StatefulSet has one template for all pods, so the rule cannot be set for one of them. Instead, the template has a required
+//! A StatefulSet has one template for all pods, so the rule cannot be set for one of them. Instead, the template gets a required
 //! anti-affinity to pods with [`LABEL`], which no pod has at rest. Running servers get the label for the duration of a move.
+//!
+//! Admission may refuse such a rule, as on GKE Autopilot. So the template gets it only after a [check](super::node_check) with the
+//! same kind of rule has run. That edit is no new revision, and restarts no pod.
+
+use std::collections::BTreeMap;
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::Domain;
-use operator_api::k8s::types::{Pod, PodAffinityTerm, PodSpec};
+use operator_api::k8s::types::{Pod, PodAffinityTerm, PodSpec, StatefulSet};
 use operator_api::{names, typed};
 
 /// Label of a server pod: no new server pod is scheduled on its `node`, or in its `zone`.
@@ -73,19 +78,42 @@ pub fn is_obsolete(pod: &Pod, servers: &[&Pod], now: Timestamp) -> bool {
     found.is_none_or(|found| found.is_over(servers, now))
 }
 
-/// The terms that the servers' required anti-affinity needs for the label to have an effect.
-pub fn terms(cluster: &str) -> [PodAffinityTerm; 2] {
-    [Domain::Node, Domain::Zone].map(|domain| {
-        let mut match_labels = names::pods(cluster, "server");
-        match_labels.insert(LABEL.to_owned(), domain.name().to_owned());
-        typed! { PodAffinityTerm {
-            topology_key: domain.topology_key(),
-            label_selector: LabelSelector { match_labels },
-        }}
-    })
+/// Whether the next pod of this StatefulSet will avoid the places of these pods, once they have the label.
+pub fn is_enforced(set: &StatefulSet, cluster: &str, crowded: &BTreeMap<String, Domain>) -> bool {
+    let observed = set.status.as_ref().and_then(|all| all.observed_generation);
+    let is_current = observed >= set.metadata.generation && !is_in_trial(set);
+    crowded.is_empty() || (is_current && template_patch(set, cluster, crowded).is_none())
 }
 
-/// Whether this is one of the [`terms`].
+/// Whether a rollout is trying a template. A new pod may then get the previous one, and an edit may restart pods.
+pub fn is_in_trial(set: &StatefulSet) -> bool {
+    let annotations = set.metadata.annotations.as_ref();
+    annotations.is_some_and(|all| all.contains_key(names::TRIAL))
+}
+
+/// The merge patch that makes the StatefulSet's template respect the label of these pods. `None` if it already does.
+pub fn template_patch(
+    set: &StatefulSet,
+    cluster: &str,
+    crowded: &BTreeMap<String, Domain>,
+) -> Option<Value> {
+    let mut pod = set.spec.as_ref()?.template.spec.clone()?;
+    let terms = required_terms(&mut pod);
+    let count = terms.len();
+    for wanted in crowded.values().map(|domain| term(cluster, *domain)) {
+        if !terms.contains(&wanted) {
+            terms.push(wanted);
+        }
+    }
+    if terms.len() == count {
+        return None;
+    }
+
+    let rules = json!({"requiredDuringSchedulingIgnoredDuringExecution": terms});
+    Some(json!({"spec": {"template": {"spec": {"affinity": {"podAntiAffinity": rules}}}}}))
+}
+
+/// Whether this term was added by [`template_patch`].
 pub fn is_term(term: &PodAffinityTerm) -> bool {
     let selector = term.label_selector.as_ref();
     let labels = selector.and_then(|selector| selector.match_labels.as_ref());
@@ -104,6 +132,15 @@ pub fn required_terms(pod: &mut PodSpec) -> &mut Vec<PodAffinityTerm> {
 /// The Kubernetes node of a pod that has been scheduled.
 pub fn node_of(pod: &Pod) -> Option<&str> {
     pod.spec.as_ref()?.node_name.as_deref()
+}
+
+fn term(cluster: &str, domain: Domain) -> PodAffinityTerm {
+    let mut match_labels = names::pods(cluster, "server");
+    match_labels.insert(LABEL.to_owned(), domain.name().to_owned());
+    typed! { PodAffinityTerm {
+        topology_key: domain.topology_key(),
+        label_selector: LabelSelector { match_labels },
+    }}
 }
 
 fn patch(label: &Value, annotation: &Value) -> Value {

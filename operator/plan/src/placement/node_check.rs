@@ -1,18 +1,26 @@
 //! A Job that shows whether a node can take a server, before the server's volume is discarded.
 //!
-//! Only the scheduler knows all constraints and the free resources. A pending pod also makes an autoscaler add a node, which the
+//! Only the scheduler knows all constraints and the free resources and storage. A pending pod also makes an autoscaler add a node, which the
 //! server's own pod does not do while its volume pins it.
 
 use std::collections::BTreeMap;
 
-use super::{Domain, keep_apart};
+use super::{Domain, ZONE_LABEL, keep_apart};
+use crate::common_metadata;
 use crate::observe::SpareNode;
 use operator_api::crd::ConsulCluster;
 use operator_api::k8s::types::{
-    Container, Job, LabelSelectorRequirement, Pod, PodSpec, PodTemplateSpec,
+    Container, Job, LabelSelector, LabelSelectorRequirement, NodeSelectorTerm, ObjectMeta,
+    PersistentVolume, PersistentVolumeClaim, Pod, PodSpec, PodTemplateSpec, Toleration, Volume,
 };
 use operator_api::k8s::{push, set_label};
 use operator_api::{names, typed};
+
+/// Time limit of the Job. Its pod may be refused, or be bound to a node that fails.
+pub const SECONDS_MAX: i64 = 600;
+
+/// Taint of a node whose kubelet is silent.
+const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
 
 /// Label with a pod's name, which the StatefulSet controller sets.
 const POD_NAME: &str = "statefulset.kubernetes.io/pod-name";
@@ -29,10 +37,14 @@ pub struct NodeCheck<'a> {
     pub cluster: &'a ConsulCluster,
     /// The pod template of the servers.
     pub template: &'a PodTemplateSpec,
+    /// The claim template of the servers, if the node must also provide a new volume. See [`is_retained`].
+    pub claim: Option<&'a PersistentVolumeClaim>,
     /// Name of the pod that is to move.
     pub pod: &'a str,
     /// Names of the pods whose node or zone it must avoid.
     pub crowded: &'a BTreeMap<String, Domain>,
+    /// Further nodes or zones that it must avoid, because other servers are going to move there.
+    pub reserved: &'a [(Domain, String)],
 }
 
 impl NodeCheck<'_> {
@@ -52,19 +64,20 @@ impl NodeCheck<'_> {
         set_label(&mut metadata, names::ROLE, role);
         let spec = typed! { JobSpec {
             backoff_limit: 0,
+            active_deadline_seconds: SECONDS_MAX,
             ttl_seconds_after_finished: KEPT_SECONDS,
-            template: PodTemplateSpec { metadata: pod_metadata, spec: self.pod_spec() },
+            template: PodTemplateSpec { metadata: pod_metadata, spec: self.pod_spec(role) },
         }};
         typed! { Job { metadata, spec } }
     }
 
     /// A pod that is scheduled like the server, and exits at once.
-    fn pod_spec(&self) -> PodSpec {
+    fn pod_spec(&self, role: &str) -> PodSpec {
         let server = self.template.spec.clone().unwrap_or_default();
         let mut pod = PodSpec {
             containers: containers(&server),
             init_containers: None,
-            volumes: None,
+            volumes: self.volume().map(|volume| vec![volume]),
             restart_policy: Some("Never".to_owned()),
             active_deadline_seconds: Some(RUN_SECONDS_MAX),
             ..server
@@ -87,9 +100,44 @@ impl NodeCheck<'_> {
         let constraints = pod.topology_spread_constraints.iter_mut().flatten();
         for selector in constraints.flat_map(|constraint| &mut constraint.label_selector) {
             push(&mut selector.match_expressions, named("NotIn", self.pod));
+            select_like_servers(selector, role);
+        }
+        for (domain, place) in self.reserved {
+            avoid(&mut pod, *domain, place);
         }
         pod
     }
+
+    /// A volume like a server's, which is deleted with the pod. Its claim lacks the cluster's labels, so that it is not taken for
+    /// a server's.
+    fn volume(&self) -> Option<Volume> {
+        let spec = self.claim?.spec.clone()?;
+        let mut metadata = ObjectMeta::default();
+        common_metadata::add(&mut metadata, &self.cluster.spec.common_metadata);
+        Some(typed! { Volume {
+            name: "probe",
+            ephemeral: EphemeralVolumeSource {
+                volume_claim_template: PersistentVolumeClaimTemplate { metadata, spec },
+            },
+        }})
+    }
+}
+
+/// Whether volumes like this one outlive their claim. Storage cannot be checked then, because the check would use up the spare
+/// volume that it finds.
+pub fn is_retained(volume: &PersistentVolume) -> bool {
+    let spec = volume.spec.as_ref();
+    spec.and_then(|spec| spec.persistent_volume_reclaim_policy.as_deref()) == Some("Retain")
+}
+
+/// Whether the scheduler may put this pod on an unreachable node.
+pub fn tolerates_lost_nodes(pod: &PodSpec) -> bool {
+    let covers = |field: &Option<String>, value: &str| {
+        ["", value].contains(&field.as_deref().unwrap_or_default())
+    };
+    let is_match =
+        |found: &Toleration| covers(&found.key, UNREACHABLE) && covers(&found.effect, "NoSchedule");
+    pod.tolerations.iter().flatten().any(is_match)
 }
 
 /// What the Job's pod has shown so far.
@@ -137,6 +185,44 @@ fn containers(server: &PodSpec) -> Vec<Container> {
     };
     let all = server.containers.iter().chain(sidecars);
     all.map(stand_in).collect()
+}
+
+/// Makes a selector of servers match this role too. The scheduler adds a pod to the skew only if the selector matches it.
+fn select_like_servers(selector: &mut LabelSelector, role: &str) {
+    let labels = selector.match_labels.as_mut();
+    if let Some(value) = labels.and_then(|labels| labels.remove(names::ROLE)) {
+        let requirement = typed! { LabelSelectorRequirement { key: names::ROLE, operator: "In", values: vec![value] } };
+        push(&mut selector.match_expressions, requirement);
+    }
+    for requirement in selector.match_expressions.iter_mut().flatten() {
+        let mut values = requirement.values.iter().flatten();
+        if requirement.key == names::ROLE && values.any(|value| value == "server") {
+            push(&mut requirement.values, role.to_owned());
+        }
+    }
+}
+
+/// Keeps the pod off a node, or out of a zone.
+fn avoid(pod: &mut PodSpec, domain: Domain, place: &str) {
+    let affinity = pod.affinity.get_or_insert_default();
+    let rules = affinity.node_affinity.get_or_insert_default();
+    let required = &mut rules.required_during_scheduling_ignored_during_execution;
+    let terms = &mut required.get_or_insert_default().node_selector_terms;
+    if terms.is_empty() {
+        terms.push(NodeSelectorTerm::default());
+    }
+
+    for term in terms {
+        let (requirements, key) = match domain {
+            Domain::Node => (&mut term.match_fields, "metadata.name"),
+            Domain::Zone => (&mut term.match_expressions, ZONE_LABEL),
+        };
+        let values = vec![place.to_owned()];
+        push(
+            requirements,
+            typed! { NodeSelectorRequirement { key, operator: "NotIn", values } },
+        );
+    }
 }
 
 fn named(operator: &str, pod: &str) -> LabelSelectorRequirement {

@@ -129,14 +129,22 @@ fn widespread_loss(server: String, lost: &LostNode) -> Stall {
 /// The stall that is reported while the server has nowhere to go. Its node may still return with the data.
 fn no_spare_node(server: String, lost: &LostNode) -> Stall {
     let node = &lost.node;
-    let why = match &lost.spare_node {
-        SpareNode::Missing(why) => why.as_str(),
-        SpareNode::Unchecked | SpareNode::Found => "the Job that looks for one has no pod yet",
+    let until = |why: &str| {
+        format!(
+            "until a node can take it, with a new volume, without putting a majority of the servers on one node or in one zone; bring the node back, or add one ({why})"
+        )
+    };
+    let rest = match &lost.spare_node {
+        SpareNode::Refused(why) => format!("because {why}"),
+        SpareNode::Missing(why) => until(why),
+        SpareNode::Unchecked => until("the Job that looks for one has no pod yet"),
+        SpareNode::Unsteered | SpareNode::Found => {
+            "until the StatefulSet's template keeps its new pod away from the other servers"
+                .to_owned()
+        }
     };
     Stall::NodeLost {
         server,
-        remedy: format!(
-            "its node {node} is unreachable, and it keeps its volume until a node can take it without putting a majority of the servers on one node or in one zone; bring the node back, or add one ({why})"
-        ),
+        remedy: format!("its node {node} is unreachable, and it keeps its volume {rest}"),
     }
 }

@@ -105,12 +105,13 @@ fn claims_intact(state: &ClusterState<'_>, before: &[Condition]) -> Option<Condi
 
 fn spread(state: &ClusterState<'_>) -> Option<ConditionValue> {
     Some(match placement::spread(state)? {
-        Spread::Enough => yes(
-            "Spread",
-            "no node or known zone holds a majority of the servers",
-        ),
+        Spread::Enough => yes("Spread", "no node or zone holds a majority of the servers"),
         Spread::Lacking(Domain::Node, text) => no(condition::QUORUM_ON_ONE_NODE, text),
         Spread::Lacking(Domain::Zone, text) => no(condition::QUORUM_IN_ONE_ZONE, text),
+        Spread::ZonesUnknown => unknown(
+            "ZonesUnknown",
+            "no node holds a majority of the servers, but their zones are unknown, because the operator cannot read Nodes: set the chart value readNodes=true",
+        ),
         Spread::Unknown => unknown("Unscheduled", "not all servers have a node yet"),
     })
 }

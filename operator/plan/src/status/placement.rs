@@ -10,6 +10,8 @@ pub(super) enum Spread {
     Lacking(Domain, String),
     /// A server has never had a node.
     Unknown,
+    /// No node holds a majority, and the zones cannot be read.
+    ZonesUnknown,
 }
 
 /// The spread of the servers in the spec. `None` for a single server, and on a platform without nodes.
@@ -27,6 +29,10 @@ pub(super) fn spread(state: &ClusterState<'_>) -> Option<Spread> {
     let majority = placement
         .majority(Domain::Node)
         .or_else(|| placement.majority(Domain::Zone));
+    let lacks_zones = placement.0.values().any(|found| found.zone.is_none());
+    if majority.is_none() && lacks_zones && state.observed.are_nodes_unreadable {
+        return Some(Spread::ZonesUnknown);
+    }
     Some(majority.map_or(Spread::Enough, |majority| {
         Spread::Lacking(majority.domain, describe(&majority))
     }))
