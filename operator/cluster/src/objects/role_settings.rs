@@ -8,7 +8,6 @@ use super::pod_template::{self, PodRole};
 use super::revision::Revision;
 use super::workloads::Live;
 use super::{config_files, names};
-use crate::pod_status;
 use operator_api::crd::ConsulCluster;
 use operator_api::k8s::annotate;
 use operator_api::k8s::types::ObjectMeta;
@@ -22,39 +21,49 @@ pub(super) fn template(
     image: &str,
     role: PodRole,
     workload: &mut ObjectMeta,
-    live: Option<Live<'_>>,
+    live: Option<&Live<'_>>,
 ) -> (Template, Revision) {
-    let build = |own: &str| {
-        let (template, mut revision) = pod_template::template(cluster, image, role, own);
-        if role.is_server() {
-            revision = config_files::server_revision(cluster, revision);
-        }
-        (template, revision)
-    };
     let restart = agent_config::revision_text(&Settings::of_role(cluster, role.mode()).restart);
-    let (template, mut revision) = build(&restart);
-    let Some((live_metadata, live_template)) = live else {
+    let (template, mut revision) = build(cluster, image, role, &restart);
+    let Some(live) = live else {
         return (template, revision);
     };
 
     // The annotation outlasts its revision, so that a reverted change leads back to the kept hashes.
-    let annotations = live_metadata.annotations.as_ref();
+    let annotations = live.metadata.annotations.as_ref();
     let mut note = annotations.and_then(|all| all.get(names::KEPT_REVISION).cloned());
     let whole = agent_config::role_revision(&cluster.spec, role.mode());
     if whole != restart {
-        let (_, kept) = build(&whole);
-        if kept.current == pod_status::template_revision(live_template) {
+        let (_, kept) = build(cluster, image, role, &whole);
+        if live.knows(&kept.current) {
             note = Some(format!(
                 "{}={} {}={}",
                 revision.current, kept.current, revision.without_resources, kept.without_resources
             ));
         }
+    } else if live.knows(&revision.current) {
+        // The spec reverts a rollout of 0.7.0 that only added reloadable settings.
+        note = note.filter(|note| kept_hash(note, &revision.current) == revision.current);
     }
 
     if let Some(note) = note {
         revision.current = kept_hash(&note, &revision.current);
         revision.without_resources = kept_hash(&note, &revision.without_resources);
         annotate(workload, names::KEPT_REVISION, note);
+    }
+    (template, revision)
+}
+
+/// The revision label that release 0.7.0 gives to the spec.
+pub(crate) fn label_of_0_7_0(cluster: &ConsulCluster, image: &str, role: PodRole) -> String {
+    let whole = agent_config::role_revision(&cluster.spec, role.mode());
+    build(cluster, image, role, &whole).1.current
+}
+
+fn build(cluster: &ConsulCluster, image: &str, role: PodRole, own: &str) -> (Template, Revision) {
+    let (template, mut revision) = pod_template::template(cluster, image, role, own);
+    if role.is_server() {
+        revision = config_files::server_revision(cluster, revision);
     }
     (template, revision)
 }
@@ -72,6 +81,7 @@ mod tests {
     use crate::objects::{Workload as _, client_daemon};
     use operator_api::k8s::set_label;
     use operator_api::k8s::types::DaemonSet;
+    use operator_plan::plan::rollout::Record;
 
     fn spec(config: &str) -> ConsulCluster {
         cluster(&format!(
@@ -81,6 +91,49 @@ mod tests {
 
     fn daemon_set(config: &str, live: Option<&DaemonSet>) -> DaemonSet {
         client_daemon(&spec(config), "agent:1", live).typed
+    }
+
+    /// A DaemonSet with the label of release 0.7.0, and without the later defaults.
+    fn daemon_set_of_0_7_0(config: &str) -> DaemonSet {
+        let label = label_of_0_7_0(&spec(config), "agent:1", PodRole::ClientAgents);
+        let mut bare = DaemonSet::default();
+        let template = &mut bare.spec.get_or_insert_default().template;
+        set_label(template.metadata.get_or_insert_default(), names::REVISION, label);
+
+        let mut set = daemon_set(config, Some(&bare));
+        set.metadata.annotations = None;
+        set
+    }
+
+    #[test]
+    fn change_that_0_7_0_rolled_back_keeps_its_label() {
+        let config = "{log_level: warn, enable_debug: true}";
+        let mut record = Record::default();
+        record.rollout.change.template = daemon_set_of_0_7_0(config).revision();
+        let mut live = daemon_set_of_0_7_0("{log_level: warn}");
+        let note = serde_json::to_string(&record).unwrap();
+        annotate(&mut live.metadata, names::ROLLOUT, note);
+
+        let wanted = daemon_set(config, Some(&live));
+        assert_eq!(wanted.revision(), record.rollout.change.template);
+    }
+
+    #[test]
+    fn reverting_a_rollout_of_0_7_0_restores_the_last_good_template() {
+        for (good, tried) in [
+            ("{}", "{enable_debug: true}"),
+            ("{}", "{log_level: warn}"),
+            ("{log_level: info}", "{log_level: warn}"),
+            ("{log_level: info}", "{log_level: info, enable_debug: true}"),
+        ] {
+            let former = daemon_set_of_0_7_0(good);
+            let mut live = daemon_set(tried, Some(&daemon_set_of_0_7_0(tried)));
+            let note = crate::trial::template_annotation(&former).unwrap();
+            annotate(&mut live.metadata, names::FORMER_TEMPLATE, note);
+
+            let reverted = daemon_set(good, Some(&live));
+            assert_eq!(reverted.template(), former.template(), "{good} {tried}");
+        }
     }
 
     #[test]

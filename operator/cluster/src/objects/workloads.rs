@@ -2,6 +2,7 @@
 
 use super::pod_template::PodRole;
 use super::{config_files, dns_port, names, own_name, role_settings, scheduling};
+use crate::rollout::stored_record;
 use crate::{pod_status, trial};
 use operator_api::crd::{ConsulCluster, Retention, Storage};
 use operator_api::k8s::types::{
@@ -13,8 +14,35 @@ use operator_api::typed;
 use operator_plan::common_metadata;
 use operator_plan::pods::{self, Manifest, Template};
 
-/// Metadata and pod template of a workload that exists.
-pub(super) type Live<'a> = (&'a ObjectMeta, &'a PodTemplateSpec);
+/// A workload that exists.
+pub(super) struct Live<'a> {
+    pub metadata: &'a ObjectMeta,
+    /// Its pod template, and during a rollout also the last good one.
+    templates: Vec<PodTemplateSpec>,
+    /// The revision label of its stored rollout. After a rollback, no template has that label.
+    tried: Option<String>,
+}
+
+impl<'a> Live<'a> {
+    fn new(set: &'a (impl kube::Resource + Workload)) -> Self {
+        let templates = set.template().cloned().into_iter();
+        Live {
+            metadata: set.meta(),
+            templates: templates.chain(trial::former_template(set)).collect(),
+            tried: stored_record(set).map(|record| record.rollout.change.template),
+        }
+    }
+
+    /// Whether one of the templates or the stored rollout has this revision label.
+    pub(super) fn knows(&self, label: &str) -> bool {
+        self.template(label).is_some() || self.tried.as_deref() == Some(label)
+    }
+
+    fn template(&self, label: &str) -> Option<&PodTemplateSpec> {
+        let mut templates = self.templates.iter();
+        templates.find(|template| pod_status::template_revision(template) == label)
+    }
+}
 
 /// A StatefulSet or a DaemonSet.
 pub(crate) trait Workload: super::Object {
@@ -124,7 +152,6 @@ pub(crate) fn client_daemon(
 ) -> Manifest<DaemonSet> {
     let role = PodRole::ClientAgents;
     let mut metadata = cluster.child_metadata(&names::client_agent(own_name(cluster)));
-    let live = live.and_then(|set| Some((&set.metadata, set.template()?)));
     let pods = cluster.spec.client_pods.as_ref();
     let max_unavailable = pods
         .and_then(|pods| pods.max_unavailable.clone())
@@ -224,8 +251,7 @@ fn stateful_set(
     });
     set_label(&mut metadata, names::ROLE, role.role());
 
-    let existing = live.and_then(|set| Some((&set.metadata, set.template()?)));
-    labelled_template(cluster, image, role, &mut metadata, existing).map(|template| {
+    labelled_template(cluster, image, role, &mut metadata, live).map(|template| {
         let spec = typed! { StatefulSetSpec {
             service_name: names::server(name),
             replicas: i32::try_from(replicas).unwrap_or(i32::MAX),
@@ -252,22 +278,22 @@ fn labelled_template(
     image: &str,
     role: PodRole,
     workload: &mut ObjectMeta,
-    live: Option<Live<'_>>,
+    live: Option<&(impl kube::Resource + Workload)>,
 ) -> Template {
+    let live = live.map(Live::new);
+    let live = live.as_ref();
     let (mut template, revision) = role_settings::template(cluster, image, role, workload, live);
     let revision = dns_port::revision(cluster, revision);
 
     if role == PodRole::Servers && cluster.spec.resources.is_some() {
-        revision.note_resizable(workload, live.map(|(metadata, _)| metadata));
+        revision.note_resizable(workload, live.map(|live| live.metadata));
     }
     config_files::mount(&mut template, cluster, role, &revision);
     let label = revision.current;
 
     // Any template edit can make Kubernetes replace pods. So within a revision, keep the recorded common metadata; `relabel`
     // decides when to update it.
-    let same = live
-        .map(|(_, live)| live)
-        .filter(|live| pod_status::template_revision(live) == label);
+    let same = live.and_then(|live| live.template(&label));
     let common = same.and_then(|same| same.metadata.as_ref()).map_or_else(
         || cluster.spec.common_metadata.clone(),
         common_metadata::recorded,
