@@ -162,6 +162,12 @@ pub fn client_agent(cluster: &str) -> String {
     format!("{cluster}-client-agent")
 }
 
+/// Whether an agent of the DaemonSet could have this node name. `prefix` is the cluster's prefix of node names.
+pub fn may_be_node_agent(prefix: &str, node: &str) -> bool {
+    let clients = client(prefix);
+    node.starts_with(&format!("{clients}-")) && number(&clients, node).is_none()
+}
+
 /// Name of the Service through which the servers answer DNS.
 pub fn dns(cluster: &str) -> String {
     format!("{cluster}-dns")

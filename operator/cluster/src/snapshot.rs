@@ -19,7 +19,7 @@ use super::observe::desired::Wanted;
 use super::report::Recall;
 use super::steady_check::Versions;
 use super::{Error, names, pod_status};
-pub(crate) use details::{
+pub(crate) use details::{OutdatedAgents, 
     DaemonAnswers, Details, LiveBundles, LiveObject, LiveSupport, SecurityAnswers, TokenState,
 };
 use operator_api::crd::{

@@ -93,6 +93,11 @@ pub fn has_room_in_node_meta(cluster: &ConsulCluster, mode: Mode) -> bool {
     metas.map(|(_, meta)| pairs(meta)).sum::<usize>() <= NODE_META_PAIRS_MAX
 }
 
+/// Whether a reload can add the mark of a node agent to the node metadata.
+pub fn can_mark_node_agents(cluster: &ConsulCluster) -> bool {
+    has_room_in_node_meta(cluster, Mode::Client) && accepts_reloads(cluster)
+}
+
 /// Whether agents accept the operator's reload requests. The operator has no token if ACLs are enabled through `spec.config`.
 fn accepts_reloads(cluster: &ConsulCluster) -> bool {
     let own = AgentAcl::of(&cluster.spec);

@@ -139,9 +139,10 @@ impl World {
         Value::Object(all)
     }
 
-    /// `/v1/catalog/nodes`, without its filter.
+    /// `/v1/catalog/nodes`, without its filter. The pods that the DaemonSet controller creates run no agent.
     pub(super) fn catalog_nodes(&self) -> Value {
-        let names = self.list("pods").map(|pod| &pod["metadata"]["name"]);
+        let pods = self.list("pods").filter(|pod| pod["metadata"]["ownerReferences"][0]["kind"] != "DaemonSet");
+        let names = pods.map(|pod| &pod["metadata"]["name"]);
         let node =
             |name: &Value| json!({"Node": name, "Meta": self.node_meta(name.as_str().unwrap())});
         let failed = self.daemon_set.failed_members.iter();

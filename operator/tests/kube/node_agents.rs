@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::common_metadata::set_team;
-use crate::fake_kube::{FakeKube, MANY_CPUS, Node, World};
+use crate::fake_kube::{FakeKube, MANY_CPUS, Node, TYPO, World};
 use crate::image_check::{rounds, settled};
 use crate::security::unprotected;
 use crate::timeline::Timeline;
@@ -132,6 +132,20 @@ async fn failed_agent_is_removed_only_once_its_node_is_deleted() {
     platform.world().delete_daemon_node("dead");
     rounds(&platform, 3).await;
     assert_eq!(failed(), [outsider]);
+}
+
+#[tokio::test]
+async fn agent_of_a_deleted_node_is_removed_while_the_cluster_is_stalled() {
+    let platform = with_nodes(1).await;
+    add_node(&platform, "dead", Node::Dead);
+    platform.world().change("config", json!({TYPO: true}));
+    let is_stalled = |world: &World| world.condition("Stalled").starts_with("True");
+    Timeline::new(&platform).until("the refusal", 120, is_stalled).await;
+
+    platform.world().fail_node_agent("dead");
+    platform.world().delete_daemon_node("dead");
+    rounds(&platform, 3).await;
+    assert!(platform.world().daemon_set.failed_members.is_empty());
 }
 
 #[tokio::test]

@@ -170,23 +170,81 @@ async fn reloadable_settings_of_a_role_reach_only_that_role_and_restart_nothing(
     assert_eq!(world.start_refusal(client), None);
 }
 
-/// Changes a field of the spec, and returns the log levels that the node agent and the server then use.
-async fn reload_with_a_node_agent(field: &str, value: Value) -> Vec<Value> {
+#[tokio::test]
+async fn one_node_agent_loads_changed_settings_before_the_others() {
+    let (platform, operator) = with_daemon_set().await;
+    for node in ["a", "b", "c"] {
+        add_node_agent(&platform, node);
+    }
+    platform.world().skip(20);
+    let own = json!({"config": {"log_level": "DEBUG"}});
+    platform.world().change("clientPods", own);
+
+    let mut counts = Vec::new();
+    for _ in 0..40 {
+        platform.round(&operator).await;
+        let used = platform.world().used("log_level");
+        counts.push(used.iter().filter(|level| **level == "DEBUG").count());
+    }
+    counts.dedup();
+    assert_eq!(counts, [0, 1, 3]);
+}
+
+#[tokio::test]
+async fn node_agent_of_0_7_0_loads_its_mark_while_the_cluster_stays_ready() {
+    const MARK: &str = "operator-node-agent";
+    let (platform, operator) = with_daemon_set().await;
+    let is_marked = || {
+        let world = platform.world();
+        let pod = world.get("pods", "demo-client-worker").unwrap();
+        world.loaded_files(pod).unwrap().to_string().contains(MARK)
+    };
+    {
+        let mut world = platform.world();
+        let map = world.list("configmaps").find(|map| map["data"].to_string().contains(MARK));
+        let name = map.unwrap()["metadata"]["name"].as_str().unwrap().to_owned();
+        world.edit("configmaps", &name)["data"]["agent-live.json"] = json!("{}");
+    }
+    add_node_agent(&platform, "worker");
+    platform.world().skip(20);
+    assert!(!is_marked());
+
+    for _ in 0..20 {
+        platform.round(&operator).await;
+        assert!(platform.world().condition("Ready").starts_with("True"));
+    }
+    assert!(is_marked());
+}
+
+/// A steady cluster with one server and a DaemonSet, and its operator.
+async fn with_daemon_set() -> (FakeKube, Worker) {
     let mut spec = unprotected(1);
     spec["clientDaemonSet"] = json!(true);
-    let platform = FakeKube::new(spec);
+    let platform = settled(spec).await;
     let operator = platform.operator();
-    assert!(platform.settle(&operator).await, "{}", platform.why());
+    (platform, operator)
+}
+
+/// Adds a pod with the DaemonSet's template, in which an agent runs.
+fn add_node_agent(platform: &FakeKube, node: &str) {
+    let mut world = platform.world();
+    let name = format!("demo-client-{node}");
+    let mut pod = world.get("daemonsets", "demo-client-agent").unwrap()["spec"]["template"].clone();
+    pod["metadata"]["name"] = json!(name);
+    pod["spec"]["nodeName"] = json!(node);
+    world.store("pods", &name, pod);
+}
+
+/// Changes a field of the spec, and returns the log levels that the node agent and the server then use.
+async fn reload_with_a_node_agent(field: &str, value: Value) -> Vec<Value> {
+    let (platform, operator) = with_daemon_set().await;
     let template = |platform: &FakeKube| {
         let world = platform.world();
         let set = world.get("daemonsets", "demo-client-agent").unwrap();
         set["spec"]["template"].clone()
     };
     let before = template(&platform);
-    let mut pod = before.clone();
-    pod["metadata"]["name"] = json!("demo-client-worker");
-    pod["spec"]["nodeName"] = json!("worker");
-    platform.world().store("pods", "demo-client-worker", pod);
+    add_node_agent(&platform, "worker");
     platform.round(&operator).await;
     platform.world().change(field, value);
     let mut awaited = false;

@@ -52,7 +52,7 @@ pub(super) fn node_agents(context: &Context<'_>) -> Option<(Option<Write>, Strin
         Ok(outdated) => outdated,
         Err(error) => return Some((None, error.clone())),
     };
-    let (first, others) = outdated.split_first()?;
+    let (first, others) = outdated.settings.split_first()?;
 
     let others = match others.len() {
         0 => String::new(),
@@ -62,10 +62,21 @@ pub(super) fn node_agents(context: &Context<'_>) -> Option<(Option<Write>, Strin
         "client agents have not loaded the changed configuration yet (the kubelet updates the mounted files within a minute or two): {}{others}",
         first.pod
     );
-    Some((
-        Some(tell_all(outdated.iter().take(NODE_AGENTS_MAX))),
-        awaited,
-    ))
+
+    // No server has tried the clients' own settings, so one agent goes first.
+    let count = if outdated.is_any_updated { NODE_AGENTS_MAX } else { 1 };
+    let write = tell_all(outdated.settings.iter().take(count));
+    Some((Some(write), awaited))
+}
+
+/// Reloads the node agents that lack their mark. During a rollout, Kubernetes replaces them anyway.
+pub(super) fn unmarked_node_agents(context: &Context<'_>) -> Option<Write> {
+    let outdated = context.snapshot.details.outdated_node_agents.as_ref()?;
+    let unmarked = &outdated.as_ref().ok()?.unmarked;
+    if unmarked.is_empty() || super::node_agents::is_rolling(context.objects) {
+        return None;
+    }
+    Some(tell_all(unmarked.iter().take(NODE_AGENTS_MAX)))
 }
 
 pub(super) fn tell_all<'a>(targets: impl Iterator<Item = &'a Target>) -> Write {

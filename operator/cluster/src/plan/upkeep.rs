@@ -7,13 +7,15 @@ use super::{
     upkeep_input,
 };
 use crate::read::secrets::security_status;
-use operator_plan::plan::{Scope, Task as Upkeep};
+use operator_plan::plan::{Scope, Step, Task as Upkeep};
 use operator_plan::security::{Action, Stages};
 
 /// Requeue delay after a security change.
 const SOON: Duration = Duration::from_secs(1);
 /// Requeue delay while waiting, for example for files to reach the pods, which takes a minute or two.
 const LATER: Duration = Duration::from_secs(4);
+/// Reconcile interval while node agents lack their mark. It is long, because nothing waits for the mark.
+const MARK_INTERVAL: Duration = Duration::from_secs(30);
 /// Reconcile interval of a federated cluster.
 const FEDERATION_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -85,17 +87,22 @@ fn tasks_of(
             tasks
         }
         Upkeep::ReloadNodeAgents => {
-            let Some((write, awaited)) = reload::node_agents(context) else {
+            if let Some((write, awaited)) = reload::node_agents(context) {
+                notes.awaited = Some(awaited);
+                notes.requeue_within(LATER);
+                return vec![Task::new(Purpose::NodeAgents, write)];
+            }
+            let Some(write) = reload::unmarked_node_agents(context) else {
                 return Vec::new();
             };
-            notes.awaited = Some(awaited);
-            notes.requeue_within(LATER);
-            vec![Task::new(Purpose::NodeAgents, write)]
+            notes.requeue_within(MARK_INTERVAL);
+            vec![Task::new(Purpose::BestEffort, [write])]
         }
         Upkeep::ForgetNodeAgents(_) => {
-            // Look again soon, because no watch reports a failed request.
+            // Look again soon, because no watch reports a failed request. Other steps have their own pace.
             let gone = &context.snapshot.details.node_agents_without_pods;
-            if gone.as_ref().is_none_or(|gone| !gone.is_empty()) {
+            let is_open = gone.as_ref().is_none_or(|gone| !gone.is_empty());
+            if is_open && *context.step == Step::Steady {
                 notes.requeue_within(LATER);
             }
             node_agents::forget(context, gone.as_deref().unwrap_or_default())

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use agent_client::api::{Request, catalog};
+use agent_client::api::catalog;
 use k8s_openapi::api::apps::v1::DaemonSet;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
@@ -15,7 +15,7 @@ use crate::node_agents::{NodeAgents, strategy};
 use crate::objects::PodRole;
 use crate::observe::has_reached_spec;
 use crate::rollout::{changed_containers, stored_record};
-use crate::snapshot::{KubeObjects, Snapshot};
+use crate::snapshot::{KubeObjects, OutdatedAgents, Snapshot};
 use crate::{Error, names, pod_status, targets};
 use operator_kube::credentials_by_pod;
 use operator_plan::observe::live_settings;
@@ -136,23 +136,31 @@ impl Reader<'_> {
         pod_refusal(self.api(), &set.metadata).await
     }
 
-    /// The node agents that run with outdated reloadable settings, or why that is unknown. Queries the catalog instead of each
+    /// The node agents that have not loaded their current files, or why that is unknown. Queries the catalog instead of each
     /// agent.
     pub(super) async fn outdated_node_agents(
         &self,
         snapshot: &Snapshot,
         leader: &Target,
-    ) -> Result<Vec<Target>, String> {
+    ) -> Result<OutdatedAgents, String> {
         let wanted = operator_plan::live_settings::hash(&snapshot.cluster);
-        let request = nodes_with_other_settings(&wanted);
+        let prefix = snapshot.cluster.spec.prefix(&snapshot.name);
+        let request = catalog::nodes().stale().filter(&outdated_filter(&wanted, &prefix));
         let nodes = self
             .agents
             .call(leader, request, snapshot.management_token())
             .await;
-        let nodes = behind(&nodes.map_err(|error| error.to_string())?, &wanted)
+        let nodes: Vec<Value> = serde_json::from_str(&nodes.map_err(|error| error.to_string())?)
             .map_err(|error| format!("the catalog cannot be read: {error}"))?;
-        if nodes.is_empty() {
-            return Ok(Vec::new());
+
+        let behind = behind(&nodes, &wanted);
+        let can_mark = operator_plan::live_settings::can_mark_node_agents(&snapshot.cluster);
+        let unmarked = node_names(&nodes, |node| {
+            let name = node["Node"].as_str().unwrap_or_default();
+            can_mark && names::may_be_node_agent(&prefix, name) && !is_marked(node)
+        });
+        if behind.is_empty() && unmarked.is_empty() {
+            return Ok(OutdatedAgents::default());
         }
 
         // The outdated catalog nodes may be other agents, or their pods may be gone.
@@ -160,9 +168,15 @@ impl Reader<'_> {
             .daemon_pods()
             .await
             .map_err(|error| error.to_string())?;
-        let mut agents = node_agent_targets(snapshot, &pods);
-        agents.retain(|agent| nodes.contains(&agent.node));
-        Ok(agents)
+        let (ready, unready): (Vec<_>, Vec<_>) = pods.into_iter().partition(pod_status::is_ready);
+        let ready = node_agent_targets(snapshot, &ready);
+        let unready = node_agent_targets(snapshot, &unready);
+        let all = ready.iter().chain(&unready);
+        Ok(OutdatedAgents {
+            settings: all.filter(|agent| behind.contains(&agent.node)).cloned().collect(),
+            is_any_updated: ready.iter().any(|agent| !behind.contains(&agent.node)),
+            unmarked: ready.into_iter().filter(|agent| unmarked.contains(&agent.node)).collect(),
+        })
     }
 
     /// Those of the `failed` members that are agents of the DaemonSet and have no pod. `None` if the pods or the catalog cannot be read.
@@ -188,14 +202,7 @@ impl Reader<'_> {
         let token = snapshot.management_token();
         let nodes = self.agents.call(leader, request, token).await.ok()?;
         let nodes: Vec<Value> = serde_json::from_str(&nodes).ok()?;
-        let marked = nodes
-            .iter()
-            .filter(|node| node["Meta"][names::NODE_AGENT].is_string());
-        Some(
-            marked
-                .filter_map(|node| without_pods.take(node["Node"].as_str()?))
-                .collect(),
-        )
+        Some(node_names(&nodes, is_marked).intersection(&without_pods).cloned().collect())
     }
 }
 
@@ -221,22 +228,31 @@ pub(super) fn node_agent_targets(snapshot: &Snapshot, pods: &[Pod]) -> Vec<Targe
     pods.iter().filter_map(target).collect()
 }
 
-/// The request that lists the catalog nodes whose live settings hash differs from `wanted`.
-fn nodes_with_other_settings(wanted: &str) -> Request<Vec<catalog::Node>> {
+/// Selects the catalog nodes whose live settings hash differs from `wanted`, and the clients that are not marked as node agents.
+fn outdated_filter(wanted: &str, prefix: &str) -> String {
     let key = names::LIVE_SETTINGS;
-    let filter = match wanted {
+    let settings = match wanted {
         "" => format!("{key:?} in Meta"),
         wanted => format!("Meta[{key:?}] != {wanted:?}"),
     };
-    catalog::nodes().stale().filter(&filter)
+    let clients = names::client(prefix);
+    let mark = names::NODE_AGENT;
+    format!("{settings} or ({clients:?} in Node and {mark:?} not in Meta)")
 }
 
-/// The names of the nodes in a catalog response whose live settings differ from `wanted`.
-fn behind(nodes: &str, wanted: &str) -> Result<BTreeSet<String>, serde_json::Error> {
-    let nodes: Vec<Value> = serde_json::from_str(nodes)?;
-    let others = nodes.iter().filter(|node| live_settings(node) != wanted);
-    let names = others.filter_map(|node| node["Node"].as_str());
-    Ok(names.map(str::to_owned).collect())
+/// The names of the catalog nodes whose live settings differ from `wanted`.
+fn behind(nodes: &[Value], wanted: &str) -> BTreeSet<String> {
+    node_names(nodes, |node| live_settings(node) != wanted)
+}
+
+fn is_marked(node: &Value) -> bool {
+    node["Meta"][names::NODE_AGENT].is_string()
+}
+
+fn node_names(nodes: &[Value], is_selected: impl Fn(&Value) -> bool) -> BTreeSet<String> {
+    let selected = nodes.iter().filter(|node| is_selected(node));
+    let names = selected.filter_map(|node| node["Node"].as_str());
+    names.map(str::to_owned).collect()
 }
 
 #[cfg(test)]
@@ -246,14 +262,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn catalog_query_filters_for_nodes_whose_settings_hash_differs() {
+    fn catalog_query_filters_for_nodes_with_another_settings_hash_or_without_the_mark() {
+        let unmarked = r#"("demo-client" in Node and "operator-node-agent" not in Meta)"#;
         assert_eq!(
-            nodes_with_other_settings("0a1b").path,
-            "/v1/catalog/nodes?stale&filter=Meta%5B%22operator-live-settings%22%5D%20%21%3D%20%220a1b%22"
+            outdated_filter("0a1b", "demo"),
+            format!(r#"Meta["operator-live-settings"] != "0a1b" or {unmarked}"#)
         );
         assert_eq!(
-            nodes_with_other_settings("").path,
-            "/v1/catalog/nodes?stale&filter=%22operator-live-settings%22%20in%20Meta"
+            outdated_filter("", "demo"),
+            format!(r#""operator-live-settings" in Meta or {unmarked}"#)
         );
     }
 
@@ -264,7 +281,7 @@ mod tests {
             {"Node": "b", "Meta": {"operator-live-settings": "old"}},
             {"Node": "c", "Meta": null},
         ]);
-        let behind = |wanted: &str| behind(&nodes.to_string(), wanted).unwrap();
+        let behind = |wanted: &str| behind(nodes.as_array().unwrap(), wanted);
         assert_eq!(behind("new"), ["b", "c"].map(str::to_owned).into());
         assert_eq!(behind(""), ["a", "b"].map(str::to_owned).into());
     }

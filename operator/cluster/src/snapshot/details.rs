@@ -37,10 +37,21 @@ pub(crate) struct Details {
     pub security: Option<SecurityAnswers>,
     /// The current and former management tokens that exist.
     pub management_tokens: Option<Vec<KnownToken>>,
-    /// The node agents that run with outdated reloadable settings, or why that is unknown.
-    pub outdated_node_agents: Option<Result<Vec<Target>, String>>,
+    /// The node agents that have not loaded their current files, or why that is unknown.
+    pub outdated_node_agents: Option<Result<OutdatedAgents, String>>,
     /// The names of the failed node agents that no longer have a pod. `None` if that is unknown.
     pub node_agents_without_pods: Option<Vec<String>>,
+}
+
+/// The node agents that need a reload.
+#[derive(Default)]
+pub(crate) struct OutdatedAgents {
+    /// The agents with outdated reloadable settings. Those that are ready come first.
+    pub settings: Vec<Target>,
+    /// Whether a ready agent has the current settings.
+    pub is_any_updated: bool,
+    /// The ready agents that lack the mark of a node agent, without which they are not removed with their Node.
+    pub unmarked: Vec<Target>,
 }
 
 /// The existing supporting objects by kind and name. If the operator may not read a kind, the entry holds the API server's error.

@@ -7,6 +7,7 @@ use super::{ClusterState, FederationCheck, Stall, Step, Waiting};
 use crate::observe::{GossipStatus, Replication};
 use crate::security::{self, ClusterSecrets, Stages, UserSecrets, token_rotation};
 use operator_api::crd::ConsulCluster;
+use operator_api::names;
 
 /// The input for choosing the upkeep tasks.
 pub struct Upkeep<'a> {
@@ -66,8 +67,11 @@ pub enum Scope {
 impl Upkeep<'_> {
     /// The tasks after this step, in order.
     pub fn tasks(&self, step: &Step) -> Vec<Task> {
-        let tasks = match step {
-            _ if !self.may_change => vec![],
+        if !self.may_change {
+ return Vec::new();
+}
+
+let mut tasks = match step {
             // Treat a blocked wait like its stall: the deadline only affects the status.
             Step::Wait(Waiting::Blocked(stall)) => {
                 return self.tasks(&Step::Stalled((**stall).clone()));
@@ -105,6 +109,9 @@ impl Upkeep<'_> {
             // Any other step has changed the cluster, so the observation is stale.
             _ => vec![],
         };
+        if matches!(step, Step::Steady | Step::Wait(_) | Step::Stalled(_)) {
+            tasks.push(self.forget_node_agents());
+        }
         tasks.into_iter().flatten().collect()
     }
 
@@ -175,19 +182,21 @@ impl Upkeep<'_> {
             self.revoke(),
             secure,
             reload,
-            self.forget_node_agents(),
             self.reconnect(),
             poll,
         ]
     }
 
     fn forget_node_agents(&self) -> Option<Task> {
+        if self.state.observed.foreign_volumes.is_some() {
+            return None;
+        }
+
         let prefix = self.cluster.spec.prefix(&self.state.desired.name);
-        let prefix = format!("{prefix}-client-");
         let members = self.state.leader?.answers.members.iter();
         let failed: Vec<_> = members
             .filter(|member| member.status == GossipStatus::Failed)
-            .filter(|member| member.name.starts_with(&prefix))
+            .filter(|member| names::may_be_node_agent(&prefix, &member.name))
             .map(|member| member.name.clone())
             .collect();
         (!failed.is_empty()).then_some(Task::ForgetNodeAgents(failed))
