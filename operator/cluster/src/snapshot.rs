@@ -19,8 +19,9 @@ use super::observe::desired::Wanted;
 use super::report::Recall;
 use super::steady_check::Versions;
 use super::{Error, names, pod_status};
-pub(crate) use details::{OutdatedAgents, 
-    DaemonAnswers, Details, LiveBundles, LiveObject, LiveSupport, SecurityAnswers, TokenState,
+pub(crate) use details::{
+    DaemonAnswers, Details, LiveBundles, LiveObject, LiveSupport, OutdatedAgents, SecurityAnswers,
+    TokenState,
 };
 use operator_api::crd::{
     ConsulCluster, ConsulClusterStatus, ConsulSnapshotSchedule, ConsulSnapshotStatus, Stage,

@@ -19,7 +19,7 @@ pub(super) async fn run(context: &KubeContext, name: Option<&str>) -> anyhow::Re
     };
     let Some(dns) = cluster.spec.dns_service() else {
         bail!(
-            "\"{name}\" has no Service for DNS; to create it, without a restart: {}",
+            "\"{name}\" has no Service for DNS; to create it, which can restart the agents one at a time: {}",
             patch(r#"{"enabled":true}"#)
         );
     };

@@ -141,7 +141,9 @@ impl World {
 
     /// `/v1/catalog/nodes`, without its filter. The pods that the DaemonSet controller creates run no agent.
     pub(super) fn catalog_nodes(&self) -> Value {
-        let pods = self.list("pods").filter(|pod| pod["metadata"]["ownerReferences"][0]["kind"] != "DaemonSet");
+        let pods = self
+            .list("pods")
+            .filter(|pod| pod["metadata"]["ownerReferences"][0]["kind"] != "DaemonSet");
         let names = pods.map(|pod| &pod["metadata"]["name"]);
         let node =
             |name: &Value| json!({"Node": name, "Meta": self.node_meta(name.as_str().unwrap())});

@@ -86,6 +86,23 @@ async fn cluster_of_0_7_0_closes_its_dns_port_with_its_next_rollout() {
 }
 
 #[tokio::test]
+async fn warning_lasts_while_only_the_clients_or_the_node_agents_are_open() {
+    let start = cluster(Value::Null).await;
+    for (plural, name) in [
+        ("statefulsets", "demo-client"),
+        ("daemonsets", "demo-client-agent"),
+    ] {
+        let platform = start.fork();
+        forget(platform.world().edit(plural, name));
+        settle(&platform).await;
+        assert!(
+            platform.world().events.contains(&WARNING.to_owned()),
+            "{name}"
+        );
+    }
+}
+
+#[tokio::test]
 async fn cluster_of_0_7_0_closes_its_dns_port_when_dns_is_removed() {
     let platform = cluster_of_0_7_0(json!({})).await;
     let before = pods(&platform);

@@ -140,7 +140,9 @@ async fn agent_of_a_deleted_node_is_removed_while_the_cluster_is_stalled() {
     add_node(&platform, "dead", Node::Dead);
     platform.world().change("config", json!({TYPO: true}));
     let is_stalled = |world: &World| world.condition("Stalled").starts_with("True");
-    Timeline::new(&platform).until("the refusal", 120, is_stalled).await;
+    Timeline::new(&platform)
+        .until("the refusal", 120, is_stalled)
+        .await;
 
     platform.world().fail_node_agent("dead");
     platform.world().delete_daemon_node("dead");

@@ -201,8 +201,13 @@ async fn node_agent_of_0_7_0_loads_its_mark_while_the_cluster_stays_ready() {
     };
     {
         let mut world = platform.world();
-        let map = world.list("configmaps").find(|map| map["data"].to_string().contains(MARK));
-        let name = map.unwrap()["metadata"]["name"].as_str().unwrap().to_owned();
+        let map = world
+            .list("configmaps")
+            .find(|map| map["data"].to_string().contains(MARK));
+        let name = map.unwrap()["metadata"]["name"]
+            .as_str()
+            .unwrap()
+            .to_owned();
         world.edit("configmaps", &name)["data"]["agent-live.json"] = json!("{}");
     }
     add_node_agent(&platform, "worker");

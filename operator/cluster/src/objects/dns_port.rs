@@ -26,12 +26,13 @@ pub(crate) fn fill_in(cluster: &mut ConsulCluster, objects: &KubeObjects) {
     annotations.insert(names::DNS_BASELINE.to_owned(), baseline.to_string());
 }
 
-/// Whether the servers answer other pods without `spec.dns`, until they get their next revision.
+/// Whether some agents answer other pods without `spec.dns`, until they get their next revision.
 pub(crate) fn closes_with_next_revision(cluster: &ConsulCluster, objects: &KubeObjects) -> bool {
-    let template = objects.servers.as_ref().and_then(Workload::template);
-    !baseline(cluster)
-        && !is_requested(cluster)
-        && template.is_some_and(|template| !follows_spec(template))
+    let sets = objects.servers.iter().chain(&objects.clients);
+    let mut templates = sets
+        .filter_map(Workload::template)
+        .chain(objects.daemon_set.as_ref().and_then(Workload::template));
+    !baseline(cluster) && !is_requested(cluster) && !templates.all(follows_spec)
 }
 
 /// The revision, with other hashes if `spec.dns` differs from the baseline.

@@ -98,7 +98,11 @@ mod tests {
         let label = label_of_0_7_0(&spec(config), "agent:1", PodRole::ClientAgents);
         let mut bare = DaemonSet::default();
         let template = &mut bare.spec.get_or_insert_default().template;
-        set_label(template.metadata.get_or_insert_default(), names::REVISION, label);
+        set_label(
+            template.metadata.get_or_insert_default(),
+            names::REVISION,
+            label,
+        );
 
         let mut set = daemon_set(config, Some(&bare));
         set.metadata.annotations = None;

@@ -64,7 +64,11 @@ pub(super) fn node_agents(context: &Context<'_>) -> Option<(Option<Write>, Strin
     );
 
     // No server has tried the clients' own settings, so one agent goes first.
-    let count = if outdated.is_any_updated { NODE_AGENTS_MAX } else { 1 };
+    let count = if outdated.is_any_updated {
+        NODE_AGENTS_MAX
+    } else {
+        1
+    };
     let write = tell_all(outdated.settings.iter().take(count));
     Some((Some(write), awaited))
 }

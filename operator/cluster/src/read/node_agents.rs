@@ -145,7 +145,9 @@ impl Reader<'_> {
     ) -> Result<OutdatedAgents, String> {
         let wanted = operator_plan::live_settings::hash(&snapshot.cluster);
         let prefix = snapshot.cluster.spec.prefix(&snapshot.name);
-        let request = catalog::nodes().stale().filter(&outdated_filter(&wanted, &prefix));
+        let request = catalog::nodes()
+            .stale()
+            .filter(&outdated_filter(&wanted, &prefix));
         let nodes = self
             .agents
             .call(leader, request, snapshot.management_token())
@@ -173,9 +175,15 @@ impl Reader<'_> {
         let unready = node_agent_targets(snapshot, &unready);
         let all = ready.iter().chain(&unready);
         Ok(OutdatedAgents {
-            settings: all.filter(|agent| behind.contains(&agent.node)).cloned().collect(),
+            settings: all
+                .filter(|agent| behind.contains(&agent.node))
+                .cloned()
+                .collect(),
             is_any_updated: ready.iter().any(|agent| !behind.contains(&agent.node)),
-            unmarked: ready.into_iter().filter(|agent| unmarked.contains(&agent.node)).collect(),
+            unmarked: ready
+                .into_iter()
+                .filter(|agent| unmarked.contains(&agent.node))
+                .collect(),
         })
     }
 
@@ -202,7 +210,12 @@ impl Reader<'_> {
         let token = snapshot.management_token();
         let nodes = self.agents.call(leader, request, token).await.ok()?;
         let nodes: Vec<Value> = serde_json::from_str(&nodes).ok()?;
-        Some(node_names(&nodes, is_marked).intersection(&without_pods).cloned().collect())
+        Some(
+            node_names(&nodes, is_marked)
+                .intersection(&without_pods)
+                .cloned()
+                .collect(),
+        )
     }
 }
 

@@ -68,10 +68,10 @@ impl Upkeep<'_> {
     /// The tasks after this step, in order.
     pub fn tasks(&self, step: &Step) -> Vec<Task> {
         if !self.may_change {
- return Vec::new();
-}
+            return Vec::new();
+        }
 
-let mut tasks = match step {
+        let mut tasks = match step {
             // Treat a blocked wait like its stall: the deadline only affects the status.
             Step::Wait(Waiting::Blocked(stall)) => {
                 return self.tasks(&Step::Stalled((**stall).clone()));
@@ -178,13 +178,7 @@ let mut tasks = match step {
             .is_federated
             .then_some(Task::PollDatacenters);
         // Revocation comes first, because a rotation may wait for an agent or a datacenter.
-        vec![
-            self.revoke(),
-            secure,
-            reload,
-            self.reconnect(),
-            poll,
-        ]
+        vec![self.revoke(), secure, reload, self.reconnect(), poll]
     }
 
     fn forget_node_agents(&self) -> Option<Task> {
