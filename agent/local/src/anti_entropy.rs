@@ -276,7 +276,8 @@ impl Driver<'_> {
             .table()
             .drop_kept_results(|own, service| sync.contradicts(own, service), now);
         let has_new_index = self.local.table().gossip_indexes != gossip_indexes;
-        if has_inherited || has_dropped || has_new_index {
+        let has_marked = self.local.table().mark_accepted(|own| sync.confirms(own));
+        if has_inherited || has_dropped || has_new_index || has_marked {
             self.local.changed();
         }
     }
@@ -297,12 +298,13 @@ impl Driver<'_> {
             random: &*self.local.inner.env.random,
         };
         let round = writes.into_iter().zip(outcomes).collect();
-        if self
-            .local
-            .sync()
-            .record(&self.local.table(), round, &pacing)
-        {
+        let mut sync = self.local.sync();
+        if sync.record(&self.local.table(), round, &pacing) {
             self.full_sync_at = pacing.now;
+        }
+        let has_marked = self.local.table().mark_accepted(|own| sync.confirms(own));
+        if has_marked {
+            self.local.changed();
         }
     }
 

@@ -72,6 +72,7 @@ impl Local {
         let mut stored_checks = Definitions::default();
         std::mem::swap(&mut stored.checks, &mut stored_checks.checks);
         table.put(stored, false, now);
+        table.restore_accepted(persistence.load_accepted()?);
 
         let [sidecar_ports, exposed_ports] = persistence.load_ports()?;
         table.gossip_indexes = persistence.load_gossip_indexes()?;

@@ -40,6 +40,8 @@ pub(super) struct Persistence {
     exposed_ports: Directory<u16>,
     /// See [`Table::gossip_indexes`]. After a restart, a higher index shows that the node has failed in between.
     gossip_indexes: Directory<u64>,
+    /// The digests of the service definitions that the catalog has accepted.
+    accepted: Directory<String>,
 }
 
 /// The differences between the table and the data directory.
@@ -51,6 +53,7 @@ pub(super) struct Unstored {
     sidecar_ports: Changes<u16>,
     exposed_ports: Changes<u16>,
     gossip_indexes: Changes<u64>,
+    accepted: Changes<String>,
 }
 
 impl Unstored {
@@ -62,6 +65,7 @@ impl Unstored {
             && self.sidecar_ports.is_empty()
             && self.exposed_ports.is_empty()
             && self.gossip_indexes.is_empty()
+            && self.accepted.is_empty()
     }
 }
 
@@ -101,6 +105,7 @@ impl Persistence {
             exposed_ports: Directory::new(env.disk.clone(), data_dir.join("checks/.ports")),
             sidecar_ports: Directory::new(env.disk.clone(), data_dir.join("services/.ports")),
             gossip_indexes: Directory::new(env.disk.clone(), data_dir.join("checks/.gossip")),
+            accepted: Directory::new(env.disk.clone(), data_dir.join("services/.accepted")),
             env: env.clone(),
         }
     }
@@ -151,6 +156,11 @@ impl Persistence {
     /// Reads [`Table::gossip_indexes`].
     pub(super) fn load_gossip_indexes(&mut self) -> Result<BTreeMap<String, u64>, Error> {
         self.gossip_indexes.load_notes()
+    }
+
+    /// Reads the digests of the service definitions that the catalog has accepted.
+    pub(super) fn load_accepted(&mut self) -> Result<BTreeMap<String, String>, Error> {
+        self.accepted.load_notes()
     }
 
     /// Returns critical placeholder checks for those whose files are damaged. The file of a maintenance check may also be empty
@@ -267,6 +277,7 @@ impl Persistence {
             gossip_indexes: self
                 .gossip_indexes
                 .unstored_notes(&table.gossip_indexes, |index| Some(*index)),
+            accepted: self.accepted.unstored_notes(&table.services, |own| own.accepted.as_ref()),
             services,
             checks,
             results,
@@ -283,6 +294,7 @@ impl Persistence {
             sidecar_ports,
             exposed_ports,
             gossip_indexes,
+            accepted,
         } = unstored;
         let deleted = self.services.delete(services);
         let written = self.write_definitions(services, checks);
@@ -303,6 +315,7 @@ impl Persistence {
             .and(self.sidecar_ports.store_notes(sidecar_ports))
             .and(self.exposed_ports.store_notes(exposed_ports))
             .and(self.gossip_indexes.store_notes(gossip_indexes))
+            .and(self.accepted.store_notes(accepted))
     }
 
     fn write_definitions(

@@ -148,8 +148,8 @@ impl LocalView<'_> {
         Ok(())
     }
 
-    /// Sets the status of a TTL check. `token` is the token that authorized the update. It is used to sync the check if ACLs deny
-    /// the check's own token.
+    /// Sets the status of a TTL check. `token` is the token that authorized the update. It is used to sync the check, or to return
+    /// its service to the catalog, if ACLs deny their own tokens.
     ///
     /// # Errors
     /// Without write access, or when the check does not exist or has no TTL.

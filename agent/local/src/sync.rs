@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::table::{LocalCheck, Table};
+use super::table::{LocalCheck, LocalService, Table};
 use agent_env::{Backoff, Random};
 use agent_rpc::Error;
 use agent_state::{Check, CheckStatus, Outcome, Service};
@@ -118,6 +118,12 @@ impl SyncState {
             .listed(own)
             .is_some_and(|theirs| theirs.status <= own.row.status);
         self.confirmed.has_node_failed || has_moved || (self.unread.is_none() && !is_listed)
+    }
+
+    /// Whether the catalog is known to have a service as it is defined.
+    pub(super) fn confirms(&self, own: &LocalService) -> bool {
+        let theirs = self.confirmed.services.get(&own.row.id);
+        theirs.is_some_and(|theirs| changes::is_same_service(own, theirs))
     }
 
     /// The row that the catalog is known to have for a check.

@@ -1,6 +1,7 @@
 //! The agent's local state: its node, services and checks, with their results. The data directory and the catalog are synced from
 //! this table. Pure: callers pass the time.
 
+mod accepted;
 mod aliases;
 mod catalog_values;
 mod exposed;
@@ -53,6 +54,8 @@ pub struct LocalService {
     /// The tags in its definition. Those of `row` may come from the catalog, see `enable_tag_override`.
     pub(super) defined_tags: Arc<[String]>,
     pub(super) token: CatalogToken,
+    /// A digest of its stored definition, once the catalog has accepted that definition.
+    pub(super) accepted: Option<String>,
     /// The token of the last request that began or ended its maintenance. It is never stored.
     maintenance_token: Option<CatalogToken>,
     /// For the proxy of a service instance, whether it exposes that instance's checks.
@@ -70,7 +73,8 @@ pub struct LocalCheck {
     pub(super) source: Source,
     /// `None` if it uses the token of its service.
     pub(super) token: Option<CatalogToken>,
-    /// The token of the last TTL update (the lent token). It is used if ACLs deny the check's own token, and is never stored.
+    /// The token of the last TTL update (the lent token). It is used if ACLs deny the token of the check or of its service,
+    /// and is never stored.
     lent_token: Option<CatalogToken>,
     /// The caller that registered the check. Its permissions limit what an alias check shows. It is never stored.
     registrant: Registrant,
@@ -306,6 +310,7 @@ impl Table {
             sidecar: definition.sidecar,
             defined_tags: definition.service.tags.clone(),
             token: token_for(&definition.token, &source),
+            accepted: old.filter(|old| old.source == source).and_then(|old| old.accepted.clone()),
             maintenance_token: old.and_then(|old| old.maintenance_token.clone()),
             source,
         };

@@ -2,6 +2,7 @@
 
 mod aliases;
 mod check_ids;
+mod expired_tokens;
 mod restarts;
 
 use std::collections::BTreeSet;

@@ -10,7 +10,7 @@ use super::Broken;
 use super::definitions::LARGE;
 use super::model::Model;
 use super::obstacles::{Obstacles, Quota, Token};
-use super::view::{Health, Row, View};
+use super::view::{Health, Row, ServiceRow, View};
 
 /// The state of an agent that is connected to a working cluster.
 pub(super) struct Situation<'a> {
@@ -160,6 +160,8 @@ pub(super) struct Recent {
     views: Vec<(View, Duration)>,
     /// The rows for which the agent has had a token with write permission, each with the last time that it did.
     permitted: BTreeMap<Row, Duration>,
+    /// The service definitions whose own token has had write permission at any time. The token of a TTL update may write them.
+    once_permitted: Vec<(String, ServiceRow)>,
 }
 
 impl Recent {
@@ -194,7 +196,16 @@ impl Recent {
         }
 
         for (service, _) in model.services.values() {
-            if obstacles.may_write(service.token, service.name) {
+            let row = ServiceRow { name: service.name.to_owned(), version: service.version };
+            let definition = (service.id.to_owned(), row);
+            let may_write = obstacles.may_write(service.token, service.name);
+            let was_permitted = self.once_permitted.contains(&definition);
+            if may_write && !was_permitted {
+                self.once_permitted.push(definition);
+            }
+            let mut checks = model.checks.values();
+            let has_lent_token = checks.any(|told| told.definition.service == service.id && told.has_lent_token);
+            if may_write || (was_permitted && has_lent_token) {
                 self.permitted
                     .insert(Row::Service(service.id.to_owned()), now);
             }

@@ -1,5 +1,5 @@
-//! Small values stored next to the definitions: assigned ports, the service that each check belongs to, and the index of the
-//! node's gossip check.
+//! Small values stored next to the definitions: assigned ports, the service that each check belongs to, the index of the
+//! node's gossip check, and which services the catalog has accepted.
 
 use std::borrow::Borrow;
 use std::collections::BTreeMap;

@@ -325,7 +325,7 @@ impl Diff<'_> {
                 Priority::Normal
             },
             is_bad_news,
-            tokens: vec![own.token.clone()],
+            tokens: self.table.tokens_of_service(own),
             obeys_limit: true,
             outdates,
             fallback: None,
@@ -537,7 +537,7 @@ fn is_same_node(own: &Node, theirs: &Node) -> bool {
         && own.meta == theirs.meta
 }
 
-fn is_same_service(own: &LocalService, theirs: &Entry<Service>) -> bool {
+pub(super) fn is_same_service(own: &LocalService, theirs: &Entry<Service>) -> bool {
     theirs.is_certain
         && own.row == theirs.row
         && Some(&own.token) == theirs.token.as_ref()
