@@ -277,7 +277,9 @@ impl Persistence {
             gossip_indexes: self
                 .gossip_indexes
                 .unstored_notes(&table.gossip_indexes, |index| Some(*index)),
-            accepted: self.accepted.unstored_notes(&table.services, |own| own.accepted.as_ref()),
+            accepted: self
+                .accepted
+                .unstored_notes(&table.services, |own| own.accepted.as_ref()),
             services,
             checks,
             results,

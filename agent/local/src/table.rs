@@ -310,7 +310,9 @@ impl Table {
             sidecar: definition.sidecar,
             defined_tags: definition.service.tags.clone(),
             token: token_for(&definition.token, &source),
-            accepted: old.filter(|old| old.source == source).and_then(|old| old.accepted.clone()),
+            accepted: old
+                .filter(|old| old.source == source)
+                .and_then(|old| old.accepted.clone()),
             maintenance_token: old.and_then(|old| old.maintenance_token.clone()),
             source,
         };

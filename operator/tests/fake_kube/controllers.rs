@@ -43,7 +43,7 @@ fn leaves_on_stop(pod: &Value) -> bool {
     args.is_some_and(|args| {
         args.iter().any(|arg| {
             arg.as_str()
-                .is_some_and(|arg| arg.contains("leave_on_terminate"))
+                .is_some_and(|arg| arg.contains("leave_on_terminate = true"))
         })
     })
 }

@@ -196,7 +196,10 @@ impl Recent {
         }
 
         for (service, _) in model.services.values() {
-            let row = ServiceRow { name: service.name.to_owned(), version: service.version };
+            let row = ServiceRow {
+                name: service.name.to_owned(),
+                version: service.version,
+            };
             let definition = (service.id.to_owned(), row);
             let may_write = obstacles.may_write(service.token, service.name);
             let was_permitted = self.once_permitted.contains(&definition);
@@ -204,7 +207,8 @@ impl Recent {
                 self.once_permitted.push(definition);
             }
             let mut checks = model.checks.values();
-            let has_lent_token = checks.any(|told| told.definition.service == service.id && told.has_lent_token);
+            let has_lent_token =
+                checks.any(|told| told.definition.service == service.id && told.has_lent_token);
             if may_write || (was_permitted && has_lent_token) {
                 self.permitted
                     .insert(Row::Service(service.id.to_owned()), now);

@@ -7,18 +7,34 @@ use agent_acl::DefaultPolicy;
 struct Denying(&'static str, Arc<TestServers>);
 
 impl Servers for Denying {
-    fn read(&self, token: &CatalogToken, query: Query, options: ReadOptions) -> BoxFuture<'_, Result<Reply, RpcError>> {
+    fn read(
+        &self,
+        token: &CatalogToken,
+        query: Query,
+        options: ReadOptions,
+    ) -> BoxFuture<'_, Result<Reply, RpcError>> {
         self.1.read(token, query, options)
     }
 
-    fn propose(&self, token: &CatalogToken, mut command: Command) -> BoxFuture<'_, Result<Outcome, RpcError>> {
+    fn propose(
+        &self,
+        token: &CatalogToken,
+        mut command: Command,
+    ) -> BoxFuture<'_, Result<Outcome, RpcError>> {
         if *token != CatalogToken::Explicit(Secret(self.0.into())) {
             return self.1.propose(token, command);
         }
-        let rules = agent_acl::TokenRules { accessor: uuid::Uuid::nil(), rules: Vec::new(), expires_ms: None };
+        let rules = agent_acl::TokenRules {
+            accessor: uuid::Uuid::nil(),
+            rules: Vec::new(),
+            expires_ms: None,
+        };
         let nobody = agent_acl::ResolvedToken::new(&rules, DefaultPolicy::Deny, false).unwrap();
-        let outcome = Permissions::Token(nobody.into()).authorize(&self.1.store.lock(), &mut command);
-        let Err(denied) = outcome else { panic!("a token without rules may write") };
+        let outcome =
+            Permissions::Token(nobody.into()).authorize(&self.1.store.lock(), &mut command);
+        let Err(denied) = outcome else {
+            panic!("a token without rules may write")
+        };
         ready(Err(denied.into())).boxed()
     }
 
@@ -56,13 +72,19 @@ async fn register_web(local: &Local, port: u16, token: &str) {
         "name": "web", "port": port, "token": token, "check": {"ttl": "1h"},
         "connect": {"sidecar_service": {"check": {"ttl": "1h"}}},
     }));
-    local.open_view().register_service(&web, false).await.unwrap();
+    local
+        .open_view()
+        .register_service(&web, false)
+        .await
+        .unwrap();
 }
 
 async fn update_with_renewed_token(local: &Local) {
     let token = Secret("renewed".into());
     let view = local.open_view();
-    view.heartbeat("service:web", CheckStatus::Passing, "", &token).await.unwrap();
+    view.heartbeat("service:web", CheckStatus::Passing, "", &token)
+        .await
+        .unwrap();
     // The clock is paused, so this ends once all tasks wait.
     tokio::time::sleep(Duration::from_secs(10)).await;
 }
@@ -108,6 +130,8 @@ async fn mark_of_another_definition_is_not_restored() {
     let digest = local.service("web").unwrap().accepted.unwrap();
 
     register_web(&local, 666, "forged").await;
-    local.table().restore_accepted([("web".to_owned(), digest)].into());
+    local
+        .table()
+        .restore_accepted([("web".to_owned(), digest)].into());
     assert!(local.service("web").unwrap().accepted.is_none());
 }

@@ -7,13 +7,16 @@ use super::own_name;
 use super::pod_template::{DATA, PodRole};
 use crate::diff::holds;
 use operator_api::crd::{ClientPods, ConsulCluster};
+use operator_api::k8s::types::PodTemplateSpec;
 use operator_api::k8s::{empty_dir, push};
 use operator_api::typed;
 use operator_plan::pods::Template;
-use operator_plan::security;
+use operator_plan::{live_settings, security};
 
 /// Volume for the gossip state of a client with persistent data.
 const GOSSIP_VOLUME: &str = "consul-gossip";
+
+const STAY_ARGUMENT: &str = "-hcl=leave_on_terminate = false";
 
 /// Applies `spec.clientPods` to the template of client pods.
 pub(super) fn add_to_template(template: &mut Template, cluster: &ConsulCluster, what: PodRole) {
@@ -53,6 +56,37 @@ pub(super) fn add_to_template(template: &mut Template, cluster: &ConsulCluster, 
         }
         (PodRole::Clients, _, Some(_)) => keep_data(template),
         _ => {}
+    }
+}
+
+/// Makes a node agent with persistent data stop without leaving. A leave removes its services from the catalog, and their tokens
+/// may have expired by then. The operator removes an agent whose pod is gone for good, if it has room for the mark in its node's
+/// metadata.
+///
+/// `same` is the live template, if it has the same revision. It keeps its setting, so that an operator upgrade restarts nothing.
+pub(super) fn stay_on_restart(
+    template: &mut Template,
+    cluster: &ConsulCluster,
+    role: PodRole,
+    same: Option<&PodTemplateSpec>,
+) {
+    let pods = cluster.spec.client_pods.as_ref();
+    if role != PodRole::ClientAgents || pods.is_none_or(|pods| pods.host_path.is_none()) {
+        return;
+    }
+
+    let has_argument = |live: &PodTemplateSpec| {
+        let containers = live.spec.iter().flat_map(|spec| &spec.containers);
+        let mut args = containers.flat_map(|container| container.args.iter().flatten());
+        args.any(|arg| arg == STAY_ARGUMENT)
+    };
+    if same.map_or_else(
+        || live_settings::has_room_in_node_meta(cluster, role.mode()),
+        has_argument,
+    ) {
+        // Insert right after the sub-command, so that `spec.extraArgs` take precedence.
+        let args = template.agent().args.get_or_insert_default();
+        args.insert(1, STAY_ARGUMENT.to_owned());
     }
 }
 

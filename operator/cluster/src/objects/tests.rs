@@ -347,6 +347,29 @@ fn ephemeral_server_starts_with_its_final_template_and_needs_the_permit_to_boots
 }
 
 #[test]
+fn node_agents_with_persistent_data_stop_without_leaving_from_their_next_revision() {
+    let argument = json!("-hcl=leave_on_terminate = false");
+    let stays = |set: &Value| {
+        let args = set["spec"]["template"]["spec"]["containers"][0]["args"].as_array();
+        args.unwrap().contains(&argument)
+    };
+    let volatile = cluster("{clientDaemonSet: true}");
+    assert!(!stays(&client_daemon(&volatile, IMAGE, None).to_json()));
+
+    let persistent = cluster("{clientDaemonSet: true, clientPods: {hostPath: /var/lib/consul}}");
+    let next = |live: &Value, image| {
+        client_daemon(&persistent, image, Some(&parse(live.clone()))).to_json()
+    };
+    let mut live = client_daemon(&persistent, IMAGE, None).to_json();
+    assert!(stays(&live) && stays(&next(&live, IMAGE)));
+
+    let args = live["spec"]["template"]["spec"]["containers"][0]["args"].as_array_mut();
+    args.unwrap().retain(|arg| *arg != argument);
+    assert_eq!(next(&live, IMAGE)["spec"], live["spec"]);
+    assert!(stays(&next(&live, "example.org/agent:2")));
+}
+
+#[test]
 fn bootstrap_server_of_a_single_server_cluster_has_no_leave_on_terminate() {
     let leaves = |spec: &str| {
         first_server(&cluster(spec), IMAGE)

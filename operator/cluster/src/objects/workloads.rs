@@ -1,7 +1,7 @@
 //! StatefulSets and the DaemonSet.
 
 use super::pod_template::PodRole;
-use super::{config_files, dns_port, names, own_name, role_settings, scheduling};
+use super::{client_data, config_files, dns_port, names, own_name, role_settings, scheduling};
 use crate::rollout::stored_record;
 use crate::{pod_status, trial};
 use operator_api::crd::{ConsulCluster, Retention, Storage};
@@ -306,6 +306,7 @@ fn labelled_template(
     }
 
     dns_port::add_to_template(&mut template, workload, cluster, same);
+    client_data::stay_on_restart(&mut template, cluster, role, same);
     scheduling::add_defaults(&mut template, cluster, role, same);
 
     set_label(template.metadata(), names::REVISION, label);
