@@ -147,7 +147,7 @@ impl Reader<'_> {
         let prefix = snapshot.cluster.spec.prefix(&snapshot.name);
         let request = catalog::nodes()
             .stale()
-            .filter(&outdated_filter(&wanted, &prefix));
+            .filter(&outdated_filter(&wanted, prefix));
         let nodes = self
             .agents
             .call(leader, request, snapshot.management_token())
@@ -159,7 +159,7 @@ impl Reader<'_> {
         let can_mark = operator_plan::live_settings::can_mark_node_agents(&snapshot.cluster);
         let unmarked = node_names(&nodes, |node| {
             let name = node["Node"].as_str().unwrap_or_default();
-            can_mark && names::may_be_node_agent(&prefix, name) && !is_marked(node)
+            can_mark && names::may_be_node_agent(prefix, name) && !is_marked(node)
         });
         if behind.is_empty() && unmarked.is_empty() {
             return Ok(OutdatedAgents::default());

@@ -190,7 +190,7 @@ impl Upkeep<'_> {
         let members = self.state.leader?.answers.members.iter();
         let failed: Vec<_> = members
             .filter(|member| member.status == GossipStatus::Failed)
-            .filter(|member| names::may_be_node_agent(&prefix, &member.name))
+            .filter(|member| names::may_be_node_agent(prefix, &member.name))
             .map(|member| member.name.clone())
             .collect();
         (!failed.is_empty()).then_some(Task::ForgetNodeAgents(failed))
