@@ -120,10 +120,10 @@ rules:
   - apiGroups: [events.k8s.io]
     resources: [events]
     verbs: [create, patch]
-  # Namespaces ask for a CA ConfigMap with a label.
+  # Namespaces ask for a CA ConfigMap with a label. The operator also reads its own, to notice that it is being deleted.
   - apiGroups: [""]
     resources: [namespaces]
-    verbs: [list, watch]
+    verbs: [get, list, watch]
   # Whether the node of a server is lost, and whether its volume can move.
   - apiGroups: [""]
     resources: [nodes]

@@ -13,7 +13,7 @@ rules:
   # Only this namespace. When it is deleted, the operator removes its finalizers before it loses this Role.
   - apiGroups: [""]
     resources: [namespaces]
-    verbs: [watch]
+    verbs: [get]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -40,10 +40,10 @@ metadata:
     {{- include "operator.labels" . | nindent 4 }}
 rules:
   {{- include "operator.rules" . | nindent 2 }}
-  # Namespaces ask for a CA ConfigMap with a label.
+  # Namespaces ask for a CA ConfigMap with a label. The operator also reads its own, to notice that it is being deleted.
   - apiGroups: [""]
     resources: [namespaces]
-    verbs: [list, watch]
+    verbs: [get, list, watch]
   {{- include "operator.nodeRules" . | nindent 2 }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1

@@ -29,7 +29,7 @@ const COMMAND_CALL_TIME_MAX: Duration = Duration::from_secs(30);
 /// Duration of a watch in seconds, after which it is renewed. A watch whose connection died counts
 /// as ended 5 s later, so this is also the longest time for which a change can go unnoticed. Some
 /// load balancers silently drop connections after four minutes without data.
-pub const WATCH_SECONDS: u32 = 120;
+const WATCH_SECONDS: u32 = 120;
 
 /// Replaces the time limit for one request.
 #[derive(Debug, Clone, Copy)]

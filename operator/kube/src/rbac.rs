@@ -158,8 +158,8 @@ fn namespaced_rules(proxy: bool) -> Vec<PolicyRule> {
 /// The rules for all namespaces.
 pub fn cluster_role(proxy: bool) -> ClusterRole {
     let mut rules = namespaced_rules(proxy);
-    // Namespaces request a CA ConfigMap with a label.
-    rules.push(rule("", &["namespaces"], &["list", "watch"]));
+    // Namespaces request a CA ConfigMap with a label. The operator also reads its own, to notice that it is being deleted.
+    rules.push(rule("", &["namespaces"], &["get", "list", "watch"]));
     // Needed for the zones of the servers, and to check whether a server's node is lost and whether its volume can move.
     rules.push(rule("", &["nodes"], &["get", "list"]));
     rules.push(rule("", &["persistentvolumes"], &["get"]));
@@ -174,7 +174,7 @@ pub fn cluster_role(proxy: bool) -> ClusterRole {
 pub fn role(namespace: &str, proxy: bool) -> Role {
     let mut rules = namespaced_rules(proxy);
     // In a Role, this covers only the Role's own namespace. The operator removes its finalizers when that is deleted.
-    rules.push(rule("", &["namespaces"], &["watch"]));
+    rules.push(rule("", &["namespaces"], &["get"]));
     Role {
         metadata: metadata(NAME, Some(namespace)),
         rules: Some(rules),

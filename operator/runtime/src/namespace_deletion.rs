@@ -3,20 +3,16 @@
 //! Kubernetes waits five seconds after the deletion of a namespace before it deletes anything inside. After that, nobody may be
 //! left to remove a finalizer, and the namespace would never go away.
 
-use std::pin::pin;
 use std::time::Duration;
 
 use futures::future::join_all;
 use futures::{StreamExt as _, stream};
 use k8s_openapi::api::core::v1::Namespace;
-use kube::api::{ApiResource, DynamicObject, ListParams, WatchEvent, WatchParams};
-use kube::core::Request;
+use kube::api::{ApiResource, DynamicObject, ListParams};
 use kube::{Api, ResourceExt as _};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use super::removal::set_finalizer;
-use super::requeue;
-use operator_kube::client::{CALL_TIME_MAX, WATCH_SECONDS};
 use operator_kube::{Error, Shared};
 
 /// Prefix of all finalizers of the operator.
@@ -28,62 +24,38 @@ const CONCURRENCY: usize = 16;
 /// Pause between two passes. A further pass catches the resources that a reconcile has changed during the last one.
 const PASS_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Watches `namespace`, and removes the finalizers from its resources of these kinds while it is being deleted. Never returns.
+/// Interval at which the namespace is read. It is polled, because a Role cannot grant a list from which a watch could start.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Pause after a refused read, so that missing permissions do not fill the audit log.
+const REFUSAL_PAUSE: Duration = Duration::from_secs(60);
+
+/// Removes the finalizers from the resources of these kinds while `namespace` is being deleted, and keeps
+/// [`Shared::terminating_namespace`] up to date. Never returns.
 pub async fn run(shared: &Shared, namespace: &str, kinds: &[ApiResource]) {
-    let limit = Duration::from_secs(WATCH_SECONDS.into()) + CALL_TIME_MAX;
-    let mut errors = 0_u32;
+    let api: Api<Namespace> = Api::all(shared.client.clone());
     let mut has_warned = false;
     loop {
-        // The time limit ends a watch whose connection has died.
-        let watched = timeout(limit, watch(shared, namespace)).await;
-        match watched.unwrap_or(Ok(Watched::Ended)) {
-            Ok(Watched::Terminating) => {
-                errors = 0;
-                join_all(kinds.iter().map(|kind| release(shared, namespace, kind))).await;
-                sleep(PASS_INTERVAL).await;
-                continue;
-            }
-            Ok(Watched::Ended) => errors = 0,
-            Err(error) => {
-                errors = errors.saturating_add(1);
-                if error.refusal().is_some() && !has_warned {
-                    has_warned = true;
-                    tracing::warn!(namespace, %error, "cannot watch the namespace, so finalizers may block its deletion; install the RBAC roles of this version");
+        match api.get_metadata(namespace).await.map_err(Error::from) {
+            Ok(found) => {
+                let is_terminating = found.metadata.deletion_timestamp.is_some();
+                *shared.terminating_namespace.lock() = is_terminating.then(|| namespace.to_owned());
+                if is_terminating {
+                    join_all(kinds.iter().map(|kind| release(shared, namespace, kind))).await;
+                    sleep(PASS_INTERVAL).await;
+                    continue;
                 }
             }
+            Err(error) if error.refusal().is_some() => {
+                if !std::mem::replace(&mut has_warned, true) {
+                    tracing::warn!(namespace, %error, "cannot read the namespace, so finalizers may block its deletion; install the RBAC roles of this version");
+                }
+                sleep(REFUSAL_PAUSE).await;
+            }
+            Err(error) => tracing::debug!(namespace, %error, "cannot read the namespace"),
         }
-        sleep(requeue::watch(errors)).await;
+        sleep(POLL_INTERVAL).await;
     }
-}
-
-/// How a watch of the namespace has ended.
-enum Watched {
-    Terminating,
-    Ended,
-}
-
-/// Watches until the namespace is being deleted, and keeps [`Shared::terminating_namespace`] up to date.
-async fn watch(shared: &Shared, namespace: &str) -> Result<Watched, Error> {
-    // A Role can grant a watch of its own namespace only on this path. A watch with a field selector needs a ClusterRole.
-    // Version 0 starts with the cached state. Without a version, the API server needs a feature that some etcd releases lack.
-    let request = Request::new(format!("/api/v1/watch/namespaces/{namespace}"))
-        .watch(&WatchParams::default().timeout(WATCH_SECONDS), "0")
-        .map_err(kube::Error::BuildRequest)?;
-    let mut events = pin!(shared.client.request_events::<Namespace>(request).await?);
-
-    while let Some(event) = events.next().await {
-        let found = match event? {
-            WatchEvent::Added(found) | WatchEvent::Modified(found) => found,
-            WatchEvent::Error(status) => return Err(kube::Error::Api(status).into()),
-            WatchEvent::Deleted(_) | WatchEvent::Bookmark(_) => continue,
-        };
-        let is_terminating = found.metadata.deletion_timestamp.is_some();
-        *shared.terminating_namespace.lock() = is_terminating.then(|| namespace.to_owned());
-        if is_terminating {
-            return Ok(Watched::Terminating);
-        }
-    }
-    Ok(Watched::Ended)
 }
 
 /// Removes the operator's finalizers from all resources of one kind. The next pass repeats what has failed.

@@ -180,13 +180,10 @@ impl Server {
         let (status, text) = match self.fault.filter(|(_, prefix)| plural.starts_with(prefix)) {
             Some((Break::Outage, _)) => return Err(ErrorKind::ConnectionRefused.into()),
             Some((Break::Refused(status), _)) if is_watch || is_list => refuse(status, "refused"),
-            _ if path.starts_with("/api/v1/watch/namespaces/") => {
-                // Without a resource version, a watch begins with the current object.
-                if let Some(object) = self.platform.world().get("namespaces", plural) {
-                    send(&sender, &json!({"type": "ADDED", "object": object}));
-                }
-                self.open.push(("namespaces".to_owned(), sender));
-                return Ok(response);
+            // The poll of the operator's namespace is not about any cluster, so it is not recorded.
+            _ if path.strip_prefix("/api/v1/namespaces/") == Some(PLACE.0) => {
+                let world = self.platform.world();
+                ok(world.get("namespaces", PLACE.0).unwrap_or(&json!({"metadata": {}})))
             }
             _ if is_watch => {
                 let from = parameter(query, "resourceVersion").unwrap();

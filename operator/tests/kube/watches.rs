@@ -373,7 +373,8 @@ async fn finalizers_are_removed_before_the_operator_loses_its_namespace() {
             scene.api.server().publish();
         };
         store_namespace(json!({"name": PLACE.0, "deletionTimestamp": "2026-11-23T12:00:00Z"}));
-        for _ in 0..20 {
+        sleep(Duration::from_secs(2)).await;
+        for _ in 0..14 {
             sleep(Duration::from_millis(210)).await;
             assert_eq!(finalizers(), [json!([FOREIGN]), json!([])]);
         }
