@@ -183,7 +183,9 @@ impl Server {
             // The poll of the operator's namespace is not about any cluster, so it is not recorded.
             _ if path.strip_prefix("/api/v1/namespaces/") == Some(PLACE.0) => {
                 let world = self.platform.world();
-                ok(world.get("namespaces", PLACE.0).unwrap_or(&json!({"metadata": {}})))
+                ok(world
+                    .get("namespaces", PLACE.0)
+                    .unwrap_or(&json!({"metadata": {}})))
             }
             _ if is_watch => {
                 let from = parameter(query, "resourceVersion").unwrap();
