@@ -98,13 +98,20 @@ pub async fn spread_servers(
             return crate::print(&format!("no {domain} holds a majority of the servers\n"));
         };
         let pod = follower(&cluster, &pods, &majority)?;
-        let obstacle = spread.discard_obstacle(pod).await;
+        let volume = spread.volume(pod).await;
+        let checks_storage = matches!(&volume, Ok(volume) if !node_check::is_retained(volume));
+        let obstacle = volume.err().map(|error| {
+            format!(
+                "{} cannot move with its volume, and keeps it, because its reclaim policy is unknown: try again with permission to read PersistentVolumes ({error:#})",
+                pod.name_any()
+            )
+        });
         // Only a move within a zone can keep the volume.
         if let (Some(why), Domain::Zone) = (&obstacle, domain) {
             bail!("{why}");
         }
         spread
-            .await_spare_nodes(&cluster, &pods, domain, obstacle.is_none())
+            .await_spare_nodes(&cluster, &pods, domain, checks_storage)
             .await?;
 
         let crowded = placement.crowded(&pod.name_any(), domain);
@@ -118,25 +125,6 @@ pub async fn spread_servers(
 }
 
 impl Spread<'_> {
-    /// Why this server's volume must not be discarded.
-    async fn discard_obstacle(&self, pod: &Pod) -> Option<String> {
-        let why = match self.volume(pod).await {
-            Ok(volume) if !node_check::is_retained(&volume) => return None,
-            Ok(_) => format!(
-                "with the reclaim policy Retain, a check for a spare volume would use it up: make sure that another node has one, cordon all unsuitable nodes, and run kubectl consulcluster replace {} --server {} --delete-volume",
-                self.name,
-                pod.name_any()
-            ),
-            Err(error) => format!(
-                "its reclaim policy is unknown: try again with permission to read PersistentVolumes ({error:#})"
-            ),
-        };
-        Some(format!(
-            "{} cannot move with its volume, and keeps it, because {why}",
-            pod.name_any()
-        ))
-    }
-
     async fn volume(&self, pod: &Pod) -> anyhow::Result<PersistentVolume> {
         let ordinal = names::number(&names::server(&self.name), &pod.name_any());
         let name = names::claim(&self.name, ordinal.context("the pod has no ordinal")?);
@@ -158,7 +146,7 @@ impl Spread<'_> {
         cluster: &ConsulCluster,
         pods: &[Pod],
         domain: Domain,
-        may_discard: bool,
+        checks_storage: bool,
     ) -> anyhow::Result<()> {
         let set = self.stateful_set().await?.spec.unwrap_or_default();
         let claim = set.volume_claim_templates.iter().flatten().next();
@@ -174,7 +162,7 @@ impl Spread<'_> {
             let check = NodeCheck {
                 cluster,
                 template: &set.template,
-                claim: if may_discard { claim } else { None },
+                claim: if checks_storage { claim } else { None },
                 pod: &server,
                 crowded: &crowded,
                 reserved: &reserved,

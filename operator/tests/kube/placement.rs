@@ -227,11 +227,14 @@ async fn a_lost_server_keeps_its_volume_until_a_node_has_storage_for_a_new_one()
 }
 
 #[tokio::test]
-async fn a_lost_server_keeps_a_volume_whose_spare_a_check_would_use_up() {
+async fn a_lost_server_with_a_retained_volume_is_replaced_without_a_check_of_storage() {
     let platform = with_spare_node(replacing()).await;
     platform.world().nodes.reclaim_policy = "Retain";
-    await_stall_with(&platform, "reclaim policy Retain").await;
-    assert!(!has_leftovers(&platform.world()));
+    // This refuses only a check that has a claim.
+    platform.world().node_mut("d")["metadata"]["labels"]["storage"] = json!("full");
+    platform.world().skip(60);
+    await_recovery(&platform).await;
+    assert_eq!(nodes(&platform.world()), ["a", "b", "d"]);
 }
 
 #[tokio::test]
@@ -400,13 +403,9 @@ async fn spread_discards_no_volume_until_nodes_exist_and_then_separates_the_serv
     assert_eq!(pods(&platform), before);
 
     platform.world().add_node("c", "");
-    let before = claims(&platform.world());
     platform.world().nodes.reclaim_policy = "Retain";
-    let refusal = spread(&platform, false).await.unwrap_err().to_string();
-    assert!(refusal.contains("Retain"), "{refusal}");
-    assert_eq!(claims(&platform.world()), before);
-
-    platform.world().nodes.reclaim_policy = "Delete";
+    // This refuses only a check that has a claim.
+    platform.world().node_mut("c")["metadata"]["labels"]["storage"] = json!("full");
     discourage(&mut platform.world(), "c");
     spread(&platform, false).await.unwrap();
 

@@ -105,11 +105,7 @@ impl Relocation {
     fn refusal(&self, snapshot: &Snapshot, lost: &ServerNode) -> Option<String> {
         let set = snapshot.objects.servers.as_ref()?;
         let pod = set.template()?.spec.as_ref()?;
-        if lost.is_volume_retained {
-            Some(format!(
-                "with the reclaim policy Retain, a check for a spare volume would use it up: make sure that another node has one, and {BY_HAND}"
-            ))
-        } else if !lost.nodes.is_empty() && node_check::tolerates_lost_nodes(pod) {
+        if !lost.nodes.is_empty() && node_check::tolerates_lost_nodes(pod) {
             Some("its tolerations allow its new pod on that node too: if the node will not return, delete the Node object".to_owned())
         } else if !self.crowded.is_empty() && keep_apart::is_in_trial(set) {
             Some(format!(

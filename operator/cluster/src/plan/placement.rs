@@ -103,11 +103,13 @@ fn prepare_move(context: &Context<'_>, server: &str) -> Option<Write> {
     let relocation = relocation(context, server);
     match context.observed.lost_nodes.get(server)?.spare_node {
         SpareNode::Unchecked => {
+            let ordinal = context.desired.server_ordinal(server)?;
+            let lost = context.snapshot.nodes.server_nodes.get(&ordinal)?;
             let check = NodeCheck {
                 cluster: context.cluster,
                 template: set.template()?,
-                claim: claim_template(set),
-                pod: &names::server_pod(context.name, context.desired.server_ordinal(server)?),
+                claim: claim_template(set).filter(|_| !lost.is_volume_retained),
+                pod: &names::server_pod(context.name, ordinal),
                 crowded: &relocation.crowded,
                 reserved: &[],
             };

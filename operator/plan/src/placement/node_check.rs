@@ -124,7 +124,7 @@ impl NodeCheck<'_> {
 }
 
 /// Whether volumes like this one outlive their claim. Storage cannot be checked then, because the check would use up the spare
-/// volume that it finds.
+/// volume that it finds. The server's old copy of the data survives its move instead.
 pub fn is_retained(volume: &PersistentVolume) -> bool {
     let spec = volume.spec.as_ref();
     spec.and_then(|spec| spec.persistent_volume_reclaim_policy.as_deref()) == Some("Retain")
