@@ -232,6 +232,10 @@ impl Spread<'_> {
         }
         match found {
             Ok(node) => Ok(node),
+            Err(Some(SpareNode::Missing(why))) if node_check::lacks_claim(&why) => bail!(
+                "the command stops, because Job {name} has not got its temporary claim: allow one more claim of a server's size in the namespace's quota, or cordon all unsuitable nodes and run kubectl consulcluster replace {} --server {server} --delete-volume ({why})",
+                self.name
+            ),
             Err(Some(SpareNode::Missing(why))) => bail!(
                 "the command stops, because no node can take {server} without forming a majority: add a node, and try again ({why})"
             ),

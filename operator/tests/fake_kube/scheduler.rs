@@ -72,6 +72,10 @@ impl Scheduler<'_> {
             && items(&self.pod["spec"]["volumes"]).any(|volume| volume["ephemeral"].is_object())
         {
             "node(s) did not have enough free storage"
+        } else if labels(node)["storage"] == "over-quota"
+            && items(&self.pod["spec"]["volumes"]).any(|volume| volume["ephemeral"].is_object())
+        {
+            "waiting for ephemeral volume controller to create the persistentvolumeclaim"
         } else if self
             .constraints("DoNotSchedule")
             .any(|constraint| self.exceeds_skew(constraint, node))

@@ -304,6 +304,16 @@ async fn a_quota_that_refuses_the_check_is_reported() {
 }
 
 #[tokio::test]
+async fn a_quota_that_refuses_the_claim_of_the_check_is_reported() {
+    let platform = with_spare_node(replacing()).await;
+    platform.world().node_mut("d")["metadata"]["labels"]["storage"] = json!("over-quota");
+    await_stall_with(&platform, "the namespace's quota").await;
+
+    platform.world().node_mut("d")["metadata"]["labels"]["storage"] = json!("free");
+    await_recovery(&platform).await;
+}
+
+#[tokio::test]
 async fn a_check_that_is_stuck_on_a_failed_node_is_repeated() {
     let platform = with_spare_node(replacing()).await;
     platform.world().node_mut("d")["spec"]["unschedulable"] = json!(true);

@@ -160,6 +160,11 @@ pub fn result(pod: &Pod) -> SpareNode {
     }
 }
 
+/// Whether the scheduler's message says that the pod's claim has not been created. If that lasts, a quota or a policy refuses it.
+pub fn lacks_claim(message: &str) -> bool {
+    message.contains("waiting for ephemeral volume controller")
+}
+
 /// The scheduler's message, if it has found no node for this pod.
 pub fn scheduling_failure(pod: &Pod) -> Option<&str> {
     let mut conditions = pod.status.as_ref()?.conditions.iter().flatten();
