@@ -238,6 +238,28 @@ async fn a_lost_server_with_a_retained_volume_is_replaced_without_a_check_of_sto
 }
 
 #[tokio::test]
+async fn a_change_waits_for_the_replacement_of_a_lost_server() {
+    let platform = cluster_on(THREE_NODES, replacing()).await;
+    let before = pods(&platform);
+    platform.world().power_off("c");
+    await_stall(&platform).await;
+
+    platform
+        .world()
+        .change("podMetadata", json!({"labels": {"any": "change"}}));
+    let mut timeline = Timeline::new(&platform);
+    for _ in 0..20 {
+        timeline.round().await;
+    }
+    await_stall(&platform).await;
+
+    platform.world().add_node("d", "");
+    await_recovery(&platform).await;
+    assert_eq!(nodes(&platform.world()), ["a", "b", "d"]);
+    assert!(pods(&platform).iter().all(|pod| !before.contains(pod)));
+}
+
+#[tokio::test]
 async fn a_lost_server_is_steered_without_a_restart_of_the_others() {
     let platform = cluster_on(THREE_NODES, unprotected(3)).await;
     let before = pods(&platform);

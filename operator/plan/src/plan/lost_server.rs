@@ -52,6 +52,11 @@ pub fn server_needing_node<'a>(state: &ClusterState<'a>) -> Option<&'a str> {
     (is_due && lost.local_volume.is_some()).then_some(slot.name.as_str())
 }
 
+/// Whether a lost server is waiting to be replaced with a new volume, while all other servers are healthy.
+pub(super) fn awaits_new_volume(state: &ClusterState<'_>) -> bool {
+    candidate(state).is_ok_and(|(_, lost, _)| lost.local_volume.is_some())
+}
+
 /// The lost server that may be replaced, and the time from which it may be.
 fn candidate<'a>(state: &ClusterState<'a>) -> Result<(&'a Slot, &'a LostNode, Timestamp), Skip> {
     let after_seconds = state.desired.recovery.replace_lost_server_after_seconds;

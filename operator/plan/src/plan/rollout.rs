@@ -19,8 +19,9 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{ClusterState, Mode};
+use super::{ClusterState, Mode, lost_server};
 use crate::observe::{Agent, ImageCheckState};
+use machine::Check;
 pub use machine::{Failure, Obstacle, Rollouts, State, Target, Verdict};
 pub use record::Record;
 
@@ -84,7 +85,11 @@ pub(super) fn advance(state: &ClusterState<'_>) -> Rollouts {
         let mut record = workload.record.clone().unwrap_or_default();
         record.baseline.update(state, role, workload);
 
-        let check = rollouts.check_of(role);
+        let mut check = rollouts.check_of(role);
+        // The update would wait for the lost server, whose new pod cannot be steered during a trial. So it is replaced first.
+        if role == Role::Servers && check == Check::Passed && lost_server::awaits_new_volume(state) {
+            check = Check::Pending;
+        }
         let facts = facts::collect(state, role, workload, &record.baseline, check);
         if !state.desired.paused {
             record.advance(&facts);
