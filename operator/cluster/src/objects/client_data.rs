@@ -60,7 +60,7 @@ pub(super) fn add_to_template(template: &mut Template, cluster: &ConsulCluster, 
 }
 
 /// Makes a node agent with persistent data stop without leaving. A leave removes its services from the catalog, and their tokens
-/// may have expired by then. The operator removes an agent whose pod is gone for good, if it has room for the mark in its node's
+/// may have expired by then. The operator removes an agent whose pod is gone for good, if it can put the mark in its node's
 /// metadata.
 ///
 /// `same` is the live template, if it has the same revision. It keeps its setting, so that an operator upgrade restarts nothing.
@@ -81,7 +81,7 @@ pub(super) fn stay_on_restart(
         args.any(|arg| arg == STAY_ARGUMENT)
     };
     if same.map_or_else(
-        || live_settings::has_room_in_node_meta(cluster, role.mode()),
+        || live_settings::can_mark_node_agents(cluster),
         has_argument,
     ) {
         // Insert right after the sub-command, so that `spec.extraArgs` take precedence.

@@ -356,6 +356,11 @@ fn node_agents_with_persistent_data_stop_without_leaving_from_their_next_revisio
     let volatile = cluster("{clientDaemonSet: true}");
     assert!(!stays(&client_daemon(&volatile, IMAGE, None).to_json()));
 
+    let without_token = cluster(
+        "{clientDaemonSet: true, clientPods: {hostPath: /var/lib/consul}, acl: {enabled: false}, config: {acl: {enabled: true, default_policy: deny}}}",
+    );
+    assert!(!stays(&client_daemon(&without_token, IMAGE, None).to_json()));
+
     let persistent = cluster("{clientDaemonSet: true, clientPods: {hostPath: /var/lib/consul}}");
     let next = |live: &Value, image| {
         client_daemon(&persistent, image, Some(&parse(live.clone()))).to_json()

@@ -198,8 +198,8 @@ impl Reader<'_> {
     ) -> Option<Vec<String>> {
         let mut without_pods = BTreeSet::from_iter(failed);
         for pod in self.daemon_pods().await.ok()? {
-            if let Some(name) = node_agent_name(snapshot, &pod) {
-                without_pods.remove(&name);
+            if let Some(host) = intended_host(&pod) {
+                without_pods.remove(&name_on_host(snapshot, host));
             }
         }
         if without_pods.is_empty() {
@@ -221,9 +221,25 @@ impl Reader<'_> {
 
 /// Node name of an agent of the DaemonSet. None before its pod is scheduled.
 pub(super) fn node_agent_name(snapshot: &Snapshot, pod: &Pod) -> Option<String> {
+    Some(name_on_host(snapshot, pod.spec.as_ref()?.node_name.as_ref()?))
+}
+
+fn name_on_host(snapshot: &Snapshot, host: &str) -> String {
     let prefix = snapshot.cluster.spec.prefix(&snapshot.name);
-    let host = pod.spec.as_ref()?.node_name.as_ref()?;
-    Some(format!("{prefix}-client-{host}"))
+    format!("{prefix}-client-{host}")
+}
+
+/// The Kubernetes node that a DaemonSet's pod is for. Until the pod is scheduled, only its node affinity names that node.
+fn intended_host(pod: &Pod) -> Option<&String> {
+    let spec = pod.spec.as_ref()?;
+    spec.node_name.as_ref().or_else(|| {
+        let affinity = spec.affinity.as_ref()?.node_affinity.as_ref()?;
+        let required = &affinity.required_during_scheduling_ignored_during_execution;
+        let terms = required.as_ref()?.node_selector_terms.iter();
+        let mut fields = terms.flat_map(|term| &term.match_fields).flatten();
+        let name = fields.find(|field| field.key == "metadata.name" && field.operator == "In")?;
+        name.values.as_ref()?.first()
+    })
 }
 
 /// The agents of the DaemonSet that can be queried.
@@ -285,6 +301,17 @@ mod tests {
             outdated_filter("", "demo"),
             format!(r#""operator-live-settings" in Meta or {unmarked}"#)
         );
+    }
+
+    #[test]
+    fn unscheduled_pod_belongs_to_the_node_in_its_affinity() {
+        let field = json!({"key": "metadata.name", "operator": "In", "values": ["a"]});
+        let required = json!({"nodeSelectorTerms": [{"matchFields": [field]}]});
+        let rules = json!({"requiredDuringSchedulingIgnoredDuringExecution": required});
+        let pod = json!({"spec": {"containers": [], "affinity": {"nodeAffinity": rules}}});
+        let pod: Pod = serde_json::from_value(pod).unwrap();
+        assert_eq!(intended_host(&pod).unwrap(), "a");
+        assert_eq!(intended_host(&Pod::default()), None);
     }
 
     #[test]
