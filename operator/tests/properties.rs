@@ -593,6 +593,7 @@ fn observed() -> impl Strategy<Value = Observed> {
             lost_nodes: Default::default(),
             placement: Default::default(),
             are_nodes_unreadable: false,
+            are_nodes_forbidden: false,
             foreign_volumes: None,
             unsupported_object: None,
             safety_snapshot: None,

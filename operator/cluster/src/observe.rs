@@ -160,6 +160,7 @@ pub(crate) fn observe(snapshot: &Snapshot) -> Result<Observation, Error> {
         lost_nodes: lost_nodes::observe(snapshot, &desired, &placement),
         placement,
         are_nodes_unreadable: snapshot.nodes.zones.is_none(),
+        are_nodes_forbidden: snapshot.nodes.are_zones_refused,
         federation: federation::observe(snapshot),
         rollout: RolloutInput {
             workloads,

@@ -95,6 +95,9 @@ pub struct Observed {
     /// Whether the servers' Nodes could not be read, so that a missing zone in `placement` means nothing.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub are_nodes_unreadable: bool,
+    /// Whether the cause of that is a missing permission.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub are_nodes_forbidden: bool,
     /// The other datacenters. Ignored without `spec.federation`.
     #[serde(skip_serializing_if = "Federation::is_empty")]
     pub federation: Federation,

@@ -170,7 +170,9 @@ async fn a_zone_with_a_majority_is_reported_if_nodes_can_be_read() {
         settle(&platform).await;
 
         let world = platform.world();
-        assert!(world.condition("Spread").starts_with(expected));
+        let spread = world.condition("Spread");
+        assert!(spread.starts_with(expected));
+        assert_eq!(spread.contains("readNodes"), !forbidden.is_empty());
         assert_eq!(tolerance(&world), 1);
     }
 }

@@ -29,6 +29,8 @@ const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 pub(crate) struct NodeReport {
     /// The zones of the servers' nodes, by node name. `None` if Nodes cannot be read.
     pub zones: Option<BTreeMap<String, String>>,
+    /// Whether `zones` is `None` for lack of a permission.
+    pub are_zones_refused: bool,
     /// Why Jobs that look for a spare node have no pod, by Job name.
     pub check_refusals: BTreeMap<String, String>,
     /// The zone of each unscheduled server's volume, by the server's ordinal.

@@ -28,28 +28,30 @@ impl Reader<'_> {
                 ..NodeReport::default()
             },
         };
-        report.zones = self.zones(snapshot).await;
+        // A failure ends no reconcile: the zones in the status are then kept.
+        let zones = or_refusal(self.zones(snapshot).await).ok();
+        report.are_zones_refused = matches!(zones, Some(Err(_)));
+        report.zones = zones.and_then(Result::ok);
         if lost_nodes::is_any_due(snapshot, &report) {
             report.check_refusals = self.node_check_refusals().await?;
         }
         Ok(report)
     }
 
-    /// The zones of the servers' nodes. The first failed request ends the reading, but no reconcile: the zones in the status are
-    /// then kept.
-    async fn zones(&self, snapshot: &Snapshot) -> Option<BTreeMap<String, String>> {
+    /// The zones of the servers' nodes.
+    async fn zones(&self, snapshot: &Snapshot) -> kube::Result<BTreeMap<String, String>> {
         let pods = snapshot.objects.server_pods(self.name);
         let nodes: BTreeSet<&str> = pods.filter_map(|(_, pod)| node_of(pod)).collect();
 
         let api: Api<Node> = Api::all(self.client.clone());
         let mut zones = BTreeMap::new();
         for name in nodes {
-            let node = api.get_metadata_opt(name).await.ok()?;
+            let node = api.get_metadata_opt(name).await?;
             if let Some(zone) = node.and_then(|node| node.metadata.labels?.remove(ZONE_LABEL)) {
                 zones.insert(name.to_owned(), zone);
             }
         }
-        Some(zones)
+        Ok(zones)
     }
 
     /// Why checks for a spare node have no pod, for example because of a quota. The reason is only in the Events of their Jobs.

@@ -108,6 +108,10 @@ fn spread(state: &ClusterState<'_>) -> Option<ConditionValue> {
         Spread::Enough => yes("Spread", "no node or zone holds a majority of the servers"),
         Spread::Lacking(Domain::Node, text) => no(condition::QUORUM_ON_ONE_NODE, text),
         Spread::Lacking(Domain::Zone, text) => no(condition::QUORUM_IN_ONE_ZONE, text),
+        Spread::ZonesUnknown if !state.observed.are_nodes_forbidden => unknown(
+            "ZonesUnknown",
+            "no node holds a majority of the servers, but their zones are unknown, because a request for their Nodes has failed",
+        ),
         Spread::ZonesUnknown => unknown(
             "ZonesUnknown",
             "no node holds a majority of the servers, but their zones are unknown, because the operator cannot read Nodes: set the chart value readNodes=true",
