@@ -26,6 +26,9 @@ use agent_env::Env;
 use agent_state::CheckStatus;
 use directory::{Changes, Directory, FileError};
 
+/// How long no mark of an accepted service is written after a failure. Definitions need the space more.
+const MARK_PAUSE: Duration = Duration::from_secs(300);
+
 /// The files in a data directory, and what they contain.
 pub(super) struct Persistence {
     env: Env,
@@ -42,6 +45,8 @@ pub(super) struct Persistence {
     gossip_indexes: Directory<u64>,
     /// The digests of the service definitions that the catalog has accepted.
     accepted: Directory<String>,
+    /// When storing those digests last failed.
+    mark_failed_at: Option<Instant>,
 }
 
 /// The differences between the table and the data directory.
@@ -106,6 +111,7 @@ impl Persistence {
             sidecar_ports: Directory::new(env.disk.clone(), data_dir.join("services/.ports")),
             gossip_indexes: Directory::new(env.disk.clone(), data_dir.join("checks/.gossip")),
             accepted: Directory::new(env.disk.clone(), data_dir.join("services/.accepted")),
+            mark_failed_at: None,
             env: env.clone(),
         }
     }
@@ -260,6 +266,16 @@ impl Persistence {
             }
         }
 
+        let mut accepted = self
+            .accepted
+            .unstored_notes(&table.services, |own| own.accepted.as_ref());
+        if self
+            .mark_failed_at
+            .is_some_and(|at| at.elapsed() < MARK_PAUSE)
+        {
+            accepted.writes.clear();
+        }
+
         Unstored {
             owners: self
                 .owners
@@ -277,9 +293,7 @@ impl Persistence {
             gossip_indexes: self
                 .gossip_indexes
                 .unstored_notes(&table.gossip_indexes, |index| Some(*index)),
-            accepted: self
-                .accepted
-                .unstored_notes(&table.services, |own| own.accepted.as_ref()),
+            accepted,
             services,
             checks,
             results,
@@ -310,14 +324,21 @@ impl Persistence {
         let deleted = deleted
             .and_then(|()| self.checks.delete(checks))
             .and_then(|()| self.results.delete(results));
-        deleted
+        let stored = deleted
             .and(written)
             .and(self.write_results(results))
             .and(self.owners.store_notes(owners))
             .and(self.sidecar_ports.store_notes(sidecar_ports))
             .and(self.exposed_ports.store_notes(exposed_ports))
-            .and(self.gossip_indexes.store_notes(gossip_indexes))
-            .and(self.accepted.store_notes(accepted))
+            .and(self.gossip_indexes.store_notes(gossip_indexes));
+
+        // A missing mark loses no registration, so it is no error.
+        if let Err(error) = self.accepted.store_notes(accepted) {
+            tracing::debug!(target: "agent", "failed to store which services the catalog has accepted: {error}");
+            self.accepted.discard(accepted);
+            self.mark_failed_at = Some(Instant::now());
+        }
+        stored
     }
 
     fn write_definitions(

@@ -205,6 +205,27 @@ async fn ttl_check_is_critical_after_a_restart_if_its_state_could_not_be_stored(
 }
 
 #[tokio::test(start_paused = true)]
+async fn mark_that_does_not_fit_on_the_disk_is_no_error_and_is_stored_after_a_pause() {
+    let (agent, disk) = with_disk();
+    let local = agent.restart(&[]).await;
+    put(&local, json!({"name": "web", "token": "own"})).await;
+    disk.set_capacity(Some(0));
+    assert!(local.table().mark_accepted(|_| true));
+    local.store().await;
+    assert_eq!(local.store_error(), None);
+
+    disk.set_capacity(None);
+    for (pause, is_stored) in [(1, false), (300, true)] {
+        tokio::time::advance(Duration::from_secs(pause)).await;
+        local.store().await;
+        let mut copy = TestAgent::new();
+        copy.env.disk = Arc::new(disk.copy());
+        let web = copy.restart(&[]).await.service("web").unwrap();
+        assert_eq!(web.accepted.is_some(), is_stored);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn agent_with_a_full_disk_refuses_registrations_but_accepts_failures_and_deregistrations() {
     let (agent, disk) = with_disk();
     let local = agent.restart(&[]).await;

@@ -359,7 +359,9 @@ fn node_agents_with_persistent_data_stop_without_leaving_from_their_next_revisio
     let without_token = cluster(
         "{clientDaemonSet: true, clientPods: {hostPath: /var/lib/consul}, acl: {enabled: false}, config: {acl: {enabled: true, default_policy: deny}}}",
     );
-    assert!(!stays(&client_daemon(&without_token, IMAGE, None).to_json()));
+    assert!(!stays(
+        &client_daemon(&without_token, IMAGE, None).to_json()
+    ));
 
     let persistent = cluster("{clientDaemonSet: true, clientPods: {hostPath: /var/lib/consul}}");
     let next = |live: &Value, image| {

@@ -15,7 +15,8 @@ use operator_plan::placement::{Domain, Location, Placement, node_check};
 use operator_plan::plan::{Desired, hash};
 
 /// The remedy if the operator does not discard a volume.
-const BY_HAND: &str = "move the server and then replace its volume by hand, as the manual's recovery page describes";
+const BY_HAND: &str =
+    "move the server and then replace its volume by hand, as the manual's recovery page describes";
 
 /// What a node must offer to take a lost server.
 pub(crate) struct Relocation {
@@ -97,9 +98,11 @@ impl Relocation {
             set.is_some_and(|set| keep_apart::is_enforced(set, &snapshot.name, &self.crowded));
         match node_check::result(pod) {
             SpareNode::Found if !is_steered => SpareNode::Unsteered,
-            SpareNode::Missing(why) if node_check::lacks_claim(&why) => SpareNode::Refused(format!(
-                "the Job that looks for another node has not got its temporary claim: allow one more claim of a server's size in the namespace's quota, or {BY_HAND} ({why})"
-            )),
+            SpareNode::Missing(why) if node_check::lacks_claim(&why) => {
+                SpareNode::Refused(format!(
+                    "the Job that looks for another node has not got its temporary claim: allow one more claim of a server's size in the namespace's quota, or {BY_HAND} ({why})"
+                ))
+            }
             result => result,
         }
     }

@@ -221,7 +221,10 @@ impl Reader<'_> {
 
 /// Node name of an agent of the DaemonSet. None before its pod is scheduled.
 pub(super) fn node_agent_name(snapshot: &Snapshot, pod: &Pod) -> Option<String> {
-    Some(name_on_host(snapshot, pod.spec.as_ref()?.node_name.as_ref()?))
+    Some(name_on_host(
+        snapshot,
+        pod.spec.as_ref()?.node_name.as_ref()?,
+    ))
 }
 
 fn name_on_host(snapshot: &Snapshot, host: &str) -> String {

@@ -87,7 +87,8 @@ pub(super) fn advance(state: &ClusterState<'_>) -> Rollouts {
 
         let mut check = rollouts.check_of(role);
         // The update would wait for the lost server, whose new pod cannot be steered during a trial. So it is replaced first.
-        if role == Role::Servers && check == Check::Passed && lost_server::awaits_new_volume(state) {
+        if role == Role::Servers && check == Check::Passed && lost_server::awaits_new_volume(state)
+        {
             check = Check::Pending;
         }
         let facts = facts::collect(state, role, workload, &record.baseline, check);
