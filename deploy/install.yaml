@@ -6535,10 +6535,10 @@ rules:
   - apiGroups: [events.k8s.io]
     resources: [events]
     verbs: [create, patch]
-  # Namespaces ask for a CA ConfigMap with a label. The operator also reads its own, to notice that it is being deleted.
+  # Namespaces ask for a CA ConfigMap with a label.
   - apiGroups: [""]
     resources: [namespaces]
-    verbs: [get, list, watch]
+    verbs: [list, watch]
   # Whether the node of a server is lost, and whether its volume can move.
   - apiGroups: [""]
     resources: [nodes]
@@ -6640,6 +6640,10 @@ rules:
     resources: [leases]
     resourceNames: [consulcluster-operator]
     verbs: [get, update]
+  # Only this namespace. When it is deleted, the operator removes its finalizers before it loses its pod.
+  - apiGroups: [""]
+    resources: [namespaces]
+    verbs: [get]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

@@ -158,8 +158,8 @@ fn namespaced_rules(proxy: bool) -> Vec<PolicyRule> {
 /// The rules for all namespaces.
 pub fn cluster_role(proxy: bool) -> ClusterRole {
     let mut rules = namespaced_rules(proxy);
-    // Namespaces request a CA ConfigMap with a label. The operator also reads its own, to notice that it is being deleted.
-    rules.push(rule("", &["namespaces"], &["get", "list", "watch"]));
+    // Namespaces request a CA ConfigMap with a label.
+    rules.push(rule("", &["namespaces"], &["list", "watch"]));
     // Needed for the zones of the servers, and to check whether a server's node is lost and whether its volume can move.
     rules.push(rule("", &["nodes"], &["get", "list"]));
     rules.push(rule("", &["persistentvolumes"], &["get"]));
@@ -181,12 +181,15 @@ pub fn role(namespace: &str, proxy: bool) -> Role {
     }
 }
 
-/// The rules for the leader election, with a Lease in the operator's own namespace.
+/// The rules in the operator's own namespace: the Lease for the leader election, and noticing that this namespace is deleted.
 pub fn lease_role(namespace: &str) -> Role {
     let verbs = ["get", "create", "update"];
     Role {
         metadata: metadata(&format!("{NAME}-lease"), Some(namespace)),
-        rules: Some(vec![rule("coordination.k8s.io", &["leases"], &verbs)]),
+        rules: Some(vec![
+            rule("coordination.k8s.io", &["leases"], &verbs),
+            rule("", &["namespaces"], &["get"]),
+        ]),
     }
 }
 
