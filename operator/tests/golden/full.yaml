@@ -375,7 +375,7 @@ spec:
         image: example.org/agent:2
         args:
         - agent
-        - -hcl=addresses { dns = "127.0.0.1" }
+        - -hcl=addresses { dns = "{{ GetAllInterfaces | include \"flags\" \"loopback\" | join \"address\" \" \" }}" }
         - -server
         - -bootstrap
         - -bootstrap-permit=AGENT_BOOTSTRAP_PERMIT=8e2c3f8a-1f6a-4d59-a8a0-3a3f7f7b2c11-$(POD_NUMBER)
@@ -588,7 +588,7 @@ spec:
         image: example.org/agent:2
         args:
         - agent
-        - -hcl=addresses { dns = "127.0.0.1" }
+        - -hcl=addresses { dns = "{{ GetAllInterfaces | include \"flags\" \"loopback\" | join \"address\" \" \" }}" }
         - -server
         - -node=node-server-$(POD_NUMBER)
         - -bind=0.0.0.0
@@ -818,7 +818,7 @@ spec:
         image: example.org/agent:2
         args:
         - agent
-        - -hcl=addresses { dns = "127.0.0.1" }
+        - -hcl=addresses { dns = "{{ GetAllInterfaces | include \"flags\" \"loopback\" | join \"address\" \" \" }}" }
         - -node=node-client-$(POD_NUMBER)
         - -bind=0.0.0.0
         - -advertise=$(POD_IP)
@@ -996,7 +996,7 @@ spec:
         image: example.org/agent:2
         args:
         - agent
-        - -hcl=addresses { dns = "127.0.0.1" }
+        - -hcl=addresses { dns = "{{ GetAllInterfaces | include \"flags\" \"loopback\" | join \"address\" \" \" }}" }
         - -node=node-client-$(HOST_NAME)
         - -bind=0.0.0.0
         - -advertise=$(POD_IP)

@@ -235,7 +235,7 @@ spec:
         image: example.org/agent:1
         args:
         - agent
-        - -hcl=addresses { dns = "127.0.0.1" }
+        - -hcl=addresses { dns = "{{ GetAllInterfaces | include \"flags\" \"loopback\" | join \"address\" \" \" }}" }
         - -server
         - -bootstrap
         - -bootstrap-permit=AGENT_BOOTSTRAP_PERMIT=8e2c3f8a-1f6a-4d59-a8a0-3a3f7f7b2c11-$(POD_NUMBER)
@@ -426,7 +426,7 @@ spec:
         image: example.org/agent:1
         args:
         - agent
-        - -hcl=addresses { dns = "127.0.0.1" }
+        - -hcl=addresses { dns = "{{ GetAllInterfaces | include \"flags\" \"loopback\" | join \"address\" \" \" }}" }
         - -server
         - -node=demo-server-$(POD_NUMBER)
         - -bind=0.0.0.0

@@ -8,7 +8,7 @@ use crate::fake_kube::FakeKube;
 use crate::image_check::{settle, settled};
 use crate::security::pods;
 
-const LOOPBACK: &str = r#"-hcl=addresses { dns = "127.0.0.1" }"#;
+const LOOPBACK: &str = r#"-hcl=addresses { dns = "{{ GetAllInterfaces | include \"flags\" \"loopback\" | join \"address\" \" \" }}" }"#;
 const WARNING: &str = "OpenDnsPort";
 
 /// A cluster with agents of every role.

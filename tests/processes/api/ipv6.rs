@@ -28,8 +28,10 @@ const BRIDGE: &str = "pods";
 enum Template {
     /// Template of the server that bootstraps the cluster.
     First,
-    /// Template of all later servers.
-    Later,
+    /// That template with `spec.dns`.
+    FirstWithDns,
+    /// Template of all later servers, with `spec.dns`.
+    LaterWithDns,
 }
 
 impl Template {
@@ -38,12 +40,17 @@ impl Template {
         let objects = objects.map(|object| Value::deserialize(object).expect("YAML"));
         let mut sets = objects.filter(|object| object["kind"] == "StatefulSet");
         let set = match self {
-            Template::First => sets.next(),
-            Template::Later => sets.nth(1),
+            Template::First | Template::FirstWithDns => sets.next(),
+            Template::LaterWithDns => sets.nth(1),
         };
         let set = set.expect("a StatefulSet");
         let container = &set["spec"]["template"]["spec"]["containers"][0];
-        serde_json::from_value(container["args"].clone()).expect("a list of texts")
+        let mut arguments: Vec<String> =
+            serde_json::from_value(container["args"].clone()).expect("a list of texts");
+        if !matches!(self, Template::First) {
+            arguments.retain(|argument| !argument.starts_with("-hcl=addresses { dns"));
+        }
+        arguments
     }
 }
 
@@ -164,7 +171,11 @@ fn servers_on_an_ipv6_only_network_form_a_cluster() {
     };
     let first = start(0, Template::First);
     first.wait_for_line("consul: cluster leadership acquired");
-    let servers = [first, start(1, Template::Later), start(2, Template::Later)];
+    let servers = [
+        first,
+        start(1, Template::LaterWithDns),
+        start(2, Template::LaterWithDns),
+    ];
 
     let voters = ips.map(|ip| format!("[{ip}]:8300"));
     for ip in ips {
@@ -188,7 +199,11 @@ fn servers_on_an_ipv6_only_network_form_a_cluster() {
     for ip in ips {
         let read = http(ip).get("/v1/kv/a?raw").expect("an answer");
         assert_eq!(read.text(), "b");
-        let server = SocketAddr::new(ip, 8600);
+    }
+    let closed = TcpStream::connect((ips[0], 8600)).expect_err("no DNS without spec.dns");
+    assert_eq!(closed.kind(), ErrorKind::ConnectionRefused);
+    for ip in &ips[1..] {
+        let server = SocketAddr::new(*ip, 8600);
         eventually(&format!("{ip} finds a server by its name"), || {
             let found = resolve_at(server, "demo-server-1.node.consul.", RecordType::AAAA);
             let found = found.answers.first().map(|record| record.data.to_string());
@@ -221,7 +236,7 @@ fn clients_of_both_families_reach_one_wildcard_address() {
         (r#"{"http": "0.0.0.0 ::1", "dns": "0.0.0.0 ::1"}"#, false),
     ] {
         let config = format!(r#"{{"log_level": "debug", "addresses": {addresses}}}"#);
-        let agent = pods.start(0, Template::First, ips[0], &config);
+        let agent = pods.start(0, Template::FirstWithDns, ips[0], &config);
         agent.wait_for_line("consul: cluster leadership acquired");
         for ip in ips {
             let reply = http(ip).get("/v1/status/leader");

@@ -13,8 +13,8 @@ use operator_api::k8s::annotate;
 use operator_api::k8s::types::{ObjectMeta, PodTemplateSpec};
 use operator_plan::pods::Template;
 
-/// Sidecars can still query their agent.
-const LOOPBACK_ARGUMENT: &str = r#"-hcl=addresses { dns = "127.0.0.1" }"#;
+/// Sidecars can still query their agent. The agent looks up its loopback addresses, because a pod may have only IPv4 or IPv6.
+const LOOPBACK_ARGUMENT: &str = r#"-hcl=addresses { dns = "{{ GetAllInterfaces | include \"flags\" \"loopback\" | join \"address\" \" \" }}" }"#;
 
 /// Copies the recorded baseline to the in-memory resource. Pods have it too, because they can outlive their StatefulSet.
 pub(crate) fn fill_in(cluster: &mut ConsulCluster, objects: &KubeObjects) {
