@@ -490,7 +490,11 @@ impl World {
         }
         if apply && (plural == "configmaps" || plural == "secrets") {
             // Keys that the only field manager no longer applies are removed.
-            object["data"] = body["data"].clone();
+            let fields = object.as_object_mut().unwrap();
+            match body.get("data") {
+                Some(data) => fields.insert("data".to_owned(), data.clone()),
+                None => fields.remove("data"),
+            };
         }
         if apply && matches!(plural, "statefulsets" | "daemonsets") {
             self.drop_applied_template(plural, name, body);
