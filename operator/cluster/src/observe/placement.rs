@@ -81,8 +81,10 @@ impl Relocation {
 
     /// The result of the check so far, for a server on this lost node.
     pub(super) fn spare_node(&self, snapshot: &Snapshot, lost: &ServerNode) -> SpareNode {
-        if let Some(why) = self.refusal(snapshot, lost) {
-            return SpareNode::Refused(why);
+        let set = snapshot.objects.servers.as_ref();
+        let template = set.and_then(|set| set.template()?.spec.as_ref());
+        if !lost.nodes.is_empty() && template.is_some_and(node_check::tolerates_lost_nodes) {
+            return SpareNode::Refused("its tolerations allow its new pod on that node too: if the node will not return, delete the Node object".to_owned());
         }
 
         let mut pods = snapshot.objects.node_checks.iter();
@@ -93,9 +95,12 @@ impl Relocation {
             });
         };
 
-        let set = snapshot.objects.servers.as_ref();
-        let is_steered =
-            set.is_some_and(|set| keep_apart::is_enforced(set, &snapshot.name, &self.crowded));
+        // The template cannot be edited during a trial, and the rollout waits for this server. So in that case only the preference
+        // for separate nodes steers its new pod.
+        let is_steered = set.is_some_and(|set| {
+            keep_apart::is_in_trial(set)
+                || keep_apart::is_enforced(set, &snapshot.name, &self.crowded)
+        });
         match node_check::result(pod) {
             SpareNode::Found if !is_steered => SpareNode::Unsteered,
             SpareNode::Missing(why) if node_check::lacks_claim(&why) => {
@@ -104,21 +109,6 @@ impl Relocation {
                 ))
             }
             result => result,
-        }
-    }
-
-    /// Why no check can show that the server will run in a suitable place.
-    fn refusal(&self, snapshot: &Snapshot, lost: &ServerNode) -> Option<String> {
-        let set = snapshot.objects.servers.as_ref()?;
-        let pod = set.template()?.spec.as_ref()?;
-        if !lost.nodes.is_empty() && node_check::tolerates_lost_nodes(pod) {
-            Some("its tolerations allow its new pod on that node too: if the node will not return, delete the Node object".to_owned())
-        } else if !self.crowded.is_empty() && keep_apart::is_in_trial(set) {
-            Some(format!(
-                "its new pod cannot be kept away from the other servers during a rollout: revert the change, or {BY_HAND}"
-            ))
-        } else {
-            None
         }
     }
 }

@@ -86,7 +86,7 @@ pub(super) fn advance(state: &ClusterState<'_>) -> Rollouts {
         record.baseline.update(state, role, workload);
 
         let mut check = rollouts.check_of(role);
-        // The update would wait for the lost server, whose new pod cannot be steered during a trial. So it is replaced first.
+        // The update would wait for the lost server, whose new pod cannot be required to avoid the others during a trial. So it is replaced first.
         if role == Role::Servers && check == Check::Passed && lost_server::awaits_new_volume(state)
         {
             check = Check::Pending;
