@@ -129,7 +129,7 @@ impl World {
         for number in 0..replicas {
             let pod = format!("{set_name}-{number}");
             for template in items(&set["spec"]["volumeClaimTemplates"]) {
-                self.create_claim(&pod, template);
+                self.create_claim(&pod, template, &set["spec"]["selector"]["matchLabels"]);
             }
             if self.get("pods", &pod).is_none() && !self.is_claim_deleted(&pod) {
                 let mut object = self.next_pod(&set, number);

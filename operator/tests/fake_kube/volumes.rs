@@ -53,13 +53,14 @@ impl World {
     }
 
     /// Creates the claim of a pod if it is missing. Where the scheduler chooses, the claim waits for its first consumer.
-    pub(super) fn create_claim(&mut self, pod: &str, template: &Value) {
+    pub(super) fn create_claim(&mut self, pod: &str, template: &Value, selector: &Value) {
         let name = claim_name(pod);
         if self.get(CLAIMS, &name).is_some() {
             return;
         }
         let mut claim = template.clone();
         claim["metadata"]["name"] = json!(name);
+        super::merge(&mut claim["metadata"]["labels"], selector);
         self.store(CLAIMS, &name, claim);
 
         if !self.nodes.are_dedicated {

@@ -266,6 +266,7 @@ metadata:
     app.kubernetes.io/name: consul
     consulcluster.dev/cluster: demo
     consulcluster.dev/cluster-uid: 8e2c3f8a-1f6a-4d59-a8a0-3a3f7f7b2c11
+    consulcluster.dev/role: server
   annotations:
     consulcluster.dev/reserved-by: 8e2c3f8a-1f6a-4d59-a8a0-3a3f7f7b2c11
     argocd.argoproj.io/sync-options: Prune=false,Delete=false

@@ -23,6 +23,9 @@ use script::{Action, Day, Script};
 /// Seeds of an ordinary run.
 const SEEDS: u64 = 4;
 
+/// Seeds that have failed. Seed 126 replaces the claim of the first server.
+const FOUND: [u64; 1] = [126];
+
 /// Long enough for a pod to start, so that the fresh installation needs few reconciles.
 const FRESH_REACTION_SECONDS: i64 = 8;
 
@@ -75,7 +78,7 @@ impl Simulator for Simulation {
 
 #[test]
 fn simulation_delivers_every_edit_and_never_stalls() {
-    simulator::run::<Simulation>(&simulator::seeds(SEEDS, &[]));
+    simulator::run::<Simulation>(&simulator::seeds(SEEDS, &FOUND));
 }
 
 #[tokio::test]

@@ -5,10 +5,10 @@ use serde_json::{Map, Value, json};
 use super::workloads::{selector, server_claim};
 use super::{Kind, Object, PodRole, names, network_policy, own_name};
 use operator_api::crd::ConsulCluster;
-use operator_api::k8s::annotate;
 use operator_api::k8s::types::{
     ConfigMap, IntOrString, PersistentVolumeClaim, PodDisruptionBudget, ServiceAccount,
 };
+use operator_api::k8s::{annotate, set_label};
 use operator_api::typed;
 use operator_plan::live_settings::{self, Settings};
 
@@ -165,6 +165,8 @@ pub(crate) fn first_claim(cluster: &ConsulCluster, number: usize) -> PersistentV
     let mut claim = server_claim(cluster);
     claim.metadata.name = Some(names::claim(own_name(cluster), number));
     claim.metadata.namespace = cluster.metadata.namespace.clone();
+    // The StatefulSet controller adds its selector to the claims of the other servers.
+    set_label(&mut claim.metadata, names::ROLE, PodRole::Servers.role());
 
     let uid = cluster.metadata.uid.as_deref().unwrap_or_default();
     annotate(&mut claim.metadata, names::RESERVED_BY, uid);
