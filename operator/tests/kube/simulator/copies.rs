@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use operator::plan::Step;
 use serde_json::Value;
 
-use crate::fake_kube::{Autoscaler, Reconciled, World};
+use crate::fake_kube::{Autoscaler, Outage, Reconciled, World};
 
 /// What the checks remember across rounds.
 #[derive(Default)]
@@ -206,6 +206,11 @@ fn check_spread_condition(before: &Before, world: &World) {
 
 /// Autoscalers leave the only server alone, and no other agent blocks them.
 fn check_autoscalers(world: &World) {
+    // The operator cannot annotate a pod while admission refuses every patch.
+    if world.has_outage(&Outage::ObjectPolicy) || world.has_outage(&Outage::ObjectWebhook) {
+        return;
+    }
+
     let spec = &world.cluster()["spec"];
     // The user's own emptyDir may hold anything.
     let has_own_volumes = spec["volumes"][0].is_object();
