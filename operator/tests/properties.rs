@@ -257,6 +257,7 @@ fn correcting_a_setting_that_keeps_servers_from_resuming_ends_hibernation() {
             ready_seconds: None,
             sidecar_problem: None,
             blocked_sidecar: None,
+            gated_seconds: None,
             start_problem: "CrashLoopBackOff".into(),
             revision: "old".into(),
             ..Running::default()
@@ -461,6 +462,7 @@ fn process() -> impl Strategy<Value = Process> {
                     ready_seconds: None,
                     sidecar_problem: None,
                     blocked_sidecar: None,
+                    gated_seconds: None,
                     lost: String::new(),
                     bootstrap,
                     revision: ["", "old", "new"][usize::from(revision)].into(),

@@ -246,6 +246,9 @@ pub fn running(pod: &Pod, now: Timestamp) -> Running {
     let started = run.and_then(|run| run.started_at.as_ref());
     let ready =
         condition(pod, "Ready", "True").and_then(|ready| ready.last_transition_time.as_ref());
+    let gated = condition(pod, "ContainersReady", "True")
+        .filter(|_| !is_ready(pod))
+        .and_then(|containers| containers.last_transition_time.as_ref());
     Running {
         bootstrap: has_bootstrap_flag(pod.spec.as_ref()),
         revision: revision(&pod.metadata),
@@ -263,6 +266,7 @@ pub fn running(pod: &Pod, now: Timestamp) -> Running {
             (Some(_), _) => Start::Complete,
         },
         ready_seconds: ready.map(|at| age_seconds(at, now)),
+        gated_seconds: gated.map(|at| age_seconds(at, now)),
         sidecar_problem: run.and_then(|_| sidecar_problem(pod)),
         blocked_sidecar: run.and_then(|_| blocked_sidecar(pod)),
     }

@@ -370,6 +370,7 @@ impl Fake {
                 ready_seconds: None,
                 sidecar_problem: None,
                 blocked_sidecar: None,
+                gated_seconds: None,
                 lost: String::new(),
                 bootstrap: run.flag,
                 revision: run.revision.clone(),

@@ -28,10 +28,10 @@ use edits::{Edit, Effect, LATE_SECONDS};
 const SEEDS: u64 = 2;
 
 /// Seeds that release 0.5.0 fails: a missing PriorityClass, a lost node beside a waiting pod, and a sidecar that exits.
-/// Seed 29 has a flapping sidecar. The others overlap a reload with another edit, a failed request or an absent operator.
-const FOUND: [u64; 21] = [
+/// Seed 29 has a flapping sidecar, and seeds 167, 310 and 663 a readiness gate. The others overlap a reload with another edit, a failed request or an absent operator.
+const FOUND: [u64; 24] = [
     20, 810, 5089, 29, 63, 85, 174, 196, 364, 436, 684, 881, 966, 997, 1056, 1060, 1185, 1626,
-    1696, 1751, 1813,
+    1696, 1751, 1813, 167, 310, 663,
 ];
 
 /// Further seeds that `tests/simulation/bugs` needs. These and [`FOUND`] run on the default site, as when they were found.

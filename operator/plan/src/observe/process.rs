@@ -55,6 +55,9 @@ pub struct Running {
     /// For how long the platform has counted it as ready.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ready_seconds: Option<f64>,
+    /// For how long all containers have been ready, if a readiness gate keeps the pod unready.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub gated_seconds: Option<f64>,
     /// The name of a sidecar that is not ready, and the reason.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sidecar_problem: Option<String>,

@@ -212,6 +212,11 @@ fn member(
         settings,
         health: Health::of(agent, context),
         presence: Presence::of(agent, context),
+        awaits_gate: agent.is(|running| {
+            running
+                .gated_seconds
+                .is_some_and(|seconds| seconds < SILENCE_MAX.as_secs_f64())
+        }),
         crash: agent
             .crash
             .clone()

@@ -20,6 +20,8 @@ pub struct Member {
     pub health: Health,
     /// Whether it responds and serves.
     pub presence: Presence,
+    /// Whether all containers have just become ready, and a readiness gate of the pod has yet to open.
+    pub awaits_gate: bool,
     /// The last crash of the agent, or of a sidecar that the change adds or alters. Deletions, evictions and reboots
     /// are not crashes.
     pub crash: Option<Crash>,

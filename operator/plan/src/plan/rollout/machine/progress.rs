@@ -242,8 +242,9 @@ enum Urgency {
 
 impl Urgency {
     fn of(member: &Member, facts: &Facts) -> Urgency {
-        let serves_unready =
-            matches!(member.health, Health::Unready(_)) && member.presence == Presence::Serving;
+        let serves_unready = matches!(member.health, Health::Unready(_))
+            && member.presence == Presence::Serving
+            && !member.awaits_gate;
         let has_new_template = facts.has_new_template(member);
 
         if member.health == Health::Lost {

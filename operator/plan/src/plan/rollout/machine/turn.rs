@@ -136,8 +136,8 @@ impl Turn {
         let awaits_reload = facts.reports_other_settings(member);
         self.observe(member, awaits_reload, facts.now);
 
-        // Once the agent runs with the new settings, its earlier settings can no longer explain a failure.
-        if !facts.changes_template() && member.responds() && !awaits_reload {
+        // Once the agent has loaded the new settings, or works with the last good ones, no older cause can explain a failure.
+        if !facts.changes_template() && Purpose::of(member, facts) == Purpose::Trial {
             self.purpose = Purpose::Trial;
         }
 

@@ -273,6 +273,7 @@ impl Agent {
             settings: reports_settings.then(|| self.has.settings().to_owned()),
             health,
             presence,
+            awaits_gate: false,
             crash: (self.pod == Pod::CrashLoop).then(crash),
             reload_error: None,
         }
