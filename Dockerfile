@@ -3,7 +3,7 @@
 #   agent, operator   only the binary and its C library: what the operator runs
 #   consul            the agent with the conventions of Consul's image (docs/start/docker.md)
 
-ARG RUST_IMAGE=rust:1.95.0-slim-bookworm
+ARG RUST_IMAGE=rust:1.100.1-slim-bookworm
 # Debian or Ubuntu, with a C library that is at least as new as the one that the agent was linked with.
 ARG CONSUL_BASE=debian:13-slim
 # Where `consul` gets the agent from. With the name of an existing image, nothing is compiled.

@@ -71,8 +71,8 @@ impl Answer {
         let mut reader = Reader::from_str(&body);
         loop {
             match reader.read_event().ok()? {
-                Event::Start(start) if start.local_name().as_ref() == element.as_bytes() => {
-                    let raw = reader.read_text(start.name()).ok()?.decode().ok()?;
+                Event::Start(start) if start.local_name().as_ref() == element => {
+                    let raw = reader.read_text(start.name()).ok()?.into_inner();
                     // If the text has an invalid character reference, keep it unchanged.
                     let text = unescape(&raw).unwrap_or_else(|_| raw.clone());
                     return (!text.is_empty()).then(|| text.into_owned());

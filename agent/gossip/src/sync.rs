@@ -170,13 +170,15 @@ pub(super) async fn change_keys(
         address: addr,
         reason,
     };
-    let request = postcard::to_stdvec(op).map_err(|e| protocol(e.to_string()))?;
+    let request = postcard::to_vec(op).map_err(|e| protocol(e.to_string()))?;
     let stream = connect(env, addr, DEADLINE).await?;
     let sealer = shared.sealer.as_deref();
     let (kind, payload) =
         exchange_frames(stream, sealer, addr, FrameKind::Keyring, &request).await?;
     let answer: Result<Vec<String>, String> = match kind {
-        FrameKind::Keys => postcard::from_bytes(&payload).map_err(|e| protocol(e.to_string()))?,
+        FrameKind::Keys => {
+            postcard::from_bytes(&payload).map_err(|e| protocol(format!("{e:?}")))?
+        }
         FrameKind::Refuse => Err(String::from_utf8_lossy(&payload).into_owned()),
         _ => return Err(protocol(StreamError::Kind.to_string()).into()),
     };
@@ -396,7 +398,7 @@ async fn handle_keyring(shared: &Shared, payload: &[u8]) -> Result<Vec<u8>, Stre
     let op: Result<KeyringOp, _> = postcard::from_bytes(payload);
     let op = op.map_err(|_| DecodeError::Invalid("operation on keys"))?;
     let keys = shared.change_keys(&op).await;
-    let keys = postcard::to_stdvec(&keys.map_err(|error| error.to_string()));
+    let keys = postcard::to_vec(&keys.map_err(|error| error.to_string()));
     let keys = keys.map_err(|_| DecodeError::TooLong("keyring"))?;
     Ok(encode_frame(FrameKind::Keys, &keys)?)
 }

@@ -78,9 +78,9 @@ impl Tags {
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
         let Packed { text, ends } = &*self.packed;
         let mut begin = 0;
-        ends.chunks_exact(2).map(move |ends| {
-            let middle = ends[0] as usize;
-            let end = ends[1] as usize;
+        ends.as_chunks().0.iter().map(move |&[middle, end]| {
+            let middle = middle as usize;
+            let end = end as usize;
             let name = &text[begin..middle];
             let value = &text[middle..end];
             begin = end;
@@ -204,8 +204,8 @@ mod tests {
             let json = serde_json::to_string(&tags).expect("text");
             prop_assert_eq!(&json, &serde_json::to_string(&map).expect("text"));
             prop_assert_eq!(&serde_json::from_str::<Tags>(&json).expect("a map"), &tags);
-            let bytes = postcard::to_stdvec(&tags).expect("bytes");
-            prop_assert_eq!(&bytes, &postcard::to_stdvec(&map).expect("bytes"));
+            let bytes = postcard::to_vec(&tags).expect("bytes");
+            prop_assert_eq!(&bytes, &postcard::to_vec(&map).expect("bytes"));
 
             let mut changed = tags.clone();
             let mut expected = map;

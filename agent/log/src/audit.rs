@@ -92,7 +92,7 @@ impl AuditLog {
             let reserved =
                 backlog
                     .queued_bytes
-                    .fetch_update(Ordering::Relaxed, Ordering::Relaxed, add);
+                    .try_update(Ordering::Relaxed, Ordering::Relaxed, add);
             if reserved.is_err() || queue.send(Message::Record(Arc::clone(&line))).is_err() {
                 backlog.lose_record();
             }

@@ -43,8 +43,8 @@ pub enum Error {
     #[error("{0} bytes too many")]
     Trailing(usize),
     /// The bytes are not a valid encoding of the type.
-    #[error("malformed value: {0}")]
-    Malformed(#[from] postcard::Error),
+    #[error("malformed value: {0:?}")]
+    Malformed(#[from] agent_state::encoding::ReadError),
     /// The membership has no voters, or voters that are not among its nodes.
     #[error("invalid membership: {0}")]
     Membership(String),
@@ -250,8 +250,9 @@ impl TryFrom<WireSnapshotMeta> for SnapshotMeta {
 
 /// Encodes a stand-alone `Wire` value: the version byte, then postcard.
 pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
-    // postcard can only fail on maps of unknown length, and these types contain none.
-    postcard::to_extend(value, vec![VERSION]).expect("postcard can serialize every wire type")
+    let mut bytes = vec![VERSION];
+    agent_state::encoding::append(value, &mut bytes);
+    bytes
 }
 
 /// Decodes a value that was encoded with [`encode`].

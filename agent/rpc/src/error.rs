@@ -291,7 +291,7 @@ mod tests {
 
     #[test]
     fn cause_of_an_unknown_outcome_is_not_sent() {
-        assert_eq!(postcard::to_stdvec(&Error::TIMEOUT).unwrap(), [2]);
+        assert_eq!(postcard::to_vec(&Error::TIMEOUT).unwrap(), [2]);
         let received: Error = postcard::from_bytes(&[2]).unwrap();
         assert_eq!(received, Error::Unknown(UnknownCause::LeaderLost));
     }
@@ -301,9 +301,9 @@ mod tests {
         let refused = 6;
         let denied = 12;
         let decode = |variant: u8, text: &str| {
-            let bytes = postcard::to_stdvec(&(variant, text)).unwrap();
+            let bytes = postcard::to_vec(&(variant, text)).unwrap();
             let error: Error = postcard::from_bytes(&bytes).unwrap();
-            assert_eq!(postcard::to_stdvec(&error).unwrap(), bytes);
+            assert_eq!(postcard::to_vec(&error).unwrap(), bytes);
             assert_eq!(error.to_string(), text);
             error
         };

@@ -1,36 +1,26 @@
-//! Appends postcard-encoded values to a byte vector.
+//! Helpers for postcard, the encoding of stored and sent values.
 
-use postcard::ser_flavors::Flavor;
+use std::convert::Infallible;
+
+use postcard::{DecodeError, DeserializerError, UnexpectedEnd};
 use serde::Serialize;
 
-/// Appends the postcard encoding of `value` to `bytes`. Replaces [`postcard::to_extend`], which copies long values byte by byte
-/// when it is compiled for size.
+/// Why bytes are not the encoding of a value. Print it with `{:?}`, because its `Display` calls a truncation "Pop".
+pub type ReadError = DeserializerError<UnexpectedEnd, Infallible>;
+
+/// Whether the bytes ended before the value did.
+pub(crate) fn is_truncation(error: &ReadError) -> bool {
+    matches!(error, DeserializerError::Decode(DecodeError::Pop(_)))
+}
+
+/// Appends the encoding of `value` to `bytes`. Unlike [`postcard::to_extend`], it does not copy long values byte by byte when it
+/// is compiled for size.
 ///
 /// # Panics
 /// When a field is a sequence of unknown length.
 pub fn append(value: &impl Serialize, bytes: &mut Vec<u8>) {
-    postcard::serialize_with_flavor(value, End(bytes))
+    postcard::serialize_with_flavor(value, bytes)
         .expect("a vector takes every byte, and no field is a sequence of unknown length");
-}
-
-struct End<'a>(&'a mut Vec<u8>);
-
-impl Flavor for End<'_> {
-    type Output = ();
-
-    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
-        self.0.push(byte);
-        Ok(())
-    }
-
-    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
-        self.0.extend_from_slice(bytes);
-        Ok(())
-    }
-
-    fn finalize(self) -> postcard::Result<()> {
-        Ok(())
-    }
 }
 
 #[cfg(test)]
@@ -38,11 +28,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn append_matches_postcard_to_extend() {
-        let value = ("text", 300_u64, Some([1_u8, 2]));
-        let wanted = postcard::to_extend(&value, vec![9]).unwrap();
+    fn append_keeps_the_bytes_before_the_value() {
         let mut bytes = vec![9];
-        append(&value, &mut bytes);
-        assert_eq!(bytes, wanted);
+        append(&("text", 300_u64, Some([1_u8, 2])), &mut bytes);
+        assert_eq!(bytes, b"\x09\x04text\xac\x02\x01\x01\x02");
     }
 }

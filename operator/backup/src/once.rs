@@ -104,10 +104,9 @@ pub(crate) fn unconfirmed(
         "a ConsulRestore with this name and source has run on this cluster before".to_owned()
     } else if metadata.labels.as_ref().is_some_and(has_label) {
         "Velero has restored this resource without its status, so it may have run before".to_owned()
-    } else if let Some(later) = later {
-        format!("this restore was still pending when the ConsulRestore \"{later}\" started")
     } else {
-        return None;
+        let later = later?;
+        format!("this restore was still pending when the ConsulRestore \"{later}\" started")
     };
 
     let name = metadata.name.as_deref().unwrap_or_default();

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use cronexpr::{Crontab, MakeTimestamp};
+use jiff::fmt::temporal::DateTimeParser;
+use jiff::tz::TimeZone;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use k8s_openapi::jiff::fmt::temporal::DateTimeParser;
-use k8s_openapi::jiff::tz::TimeZone;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::location::is_same_place;
@@ -121,8 +121,16 @@ fn parse(schedule: &str, zone: Option<&str>) -> Result<Cron, ParseError> {
     Ok(Cron { times, zone })
 }
 
+/// [`next_in_zone`] for the timestamps of `k8s_openapi`, which has an older `jiff`.
+fn next(cron: &Cron, after: Timestamp) -> Option<Timestamp> {
+    let after = jiff::Timestamp::from_second(after.as_second()).ok()?;
+    Timestamp::from_second(next_in_zone(cron, after)?.as_second()).ok()
+}
+
 /// The next scheduled time. A time that falls into a DST gap is due at the DST change.
-fn next(cron: &Cron, mut after: Timestamp) -> Option<Timestamp> {
+fn next_in_zone(cron: &Cron, mut after: jiff::Timestamp) -> Option<jiff::Timestamp> {
+    use jiff::SignedDuration;
+
     let mut offset = SignedDuration::from_secs(cron.zone.to_offset(after).seconds().into());
     let mut changes = cron.zone.following(after);
     loop {

@@ -182,7 +182,7 @@ async fn respond(
     });
 
     let take_one = |left: usize| left.checked_sub(1);
-    let fails = (state.failures_left).fetch_update(Ordering::SeqCst, Ordering::SeqCst, take_one);
+    let fails = (state.failures_left).try_update(Ordering::SeqCst, Ordering::SeqCst, take_one);
     let mut response = Response::builder()
         .status(if fails.is_ok() { 500 } else { 200 })
         .header("x-backend", &state.name)

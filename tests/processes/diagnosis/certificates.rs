@@ -12,7 +12,7 @@ fn certificate(days: i64, uri: Option<&str>) -> (String, String) {
     let key = rcgen::KeyPair::generate().expect("a key");
     let mut params = rcgen::CertificateParams::new(["localhost".to_owned()]).expect("a name");
     let end = jiff::Timestamp::now() + jiff::SignedDuration::from_hours(days * 24);
-    let end = end.to_zoned(jiff::tz::TimeZone::UTC);
+    let end = end.to_zoned_datetime(jiff::tz::TimeZone::UTC);
     params.not_before = rcgen::date_time_ymd(2020, 1, 1);
     params.not_after = rcgen::date_time_ymd(end.year().into(), end.month() as u8, end.day() as u8);
     if let Some(uri) = uri {

@@ -92,12 +92,12 @@ fn parse(xml: &str, address_type: AddressType) -> Option<Page> {
         match reader.read_event().ok()? {
             Event::Start(start) => {
                 path.push('/');
-                path.push_str(std::str::from_utf8(start.local_name().as_ref()).ok()?);
+                path.push_str(start.local_name().as_ref());
                 let is_address = path.strip_prefix(INSTANCE) == Some(address_type.path());
                 if !is_address && path != "/DescribeInstancesResponse/nextToken" {
                     continue;
                 }
-                let raw = reader.read_text(start.name()).ok()?.decode().ok()?;
+                let raw = reader.read_text(start.name()).ok()?;
                 let text = unescape(raw.trim()).ok()?;
                 if is_address {
                     page.addresses.extend(text.parse::<IpAddr>())

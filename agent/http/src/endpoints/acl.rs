@@ -351,7 +351,7 @@ impl<'a> GrantsView<'a> {
 
 /// Computes the `Hash` field from an object's content.
 fn hash(content: &impl Serialize) -> String {
-    let bytes = postcard::to_stdvec(content).unwrap_or_default();
+    let bytes = postcard::to_vec(content).unwrap_or_default();
     STANDARD.encode(Sha256::digest(&bytes))
 }
 

@@ -51,9 +51,7 @@ impl Write {
             }
         }
 
-        if postcard::experimental::serialized_size(&register)
-            .is_ok_and(|size| size > COMMAND_BYTES_MAX)
-        {
+        if postcard::serialized_size(&register).is_ok_and(|size| size > COMMAND_BYTES_MAX) {
             return Err(Error::Refused(format!(
                 "the write exceeds {} MiB: use fewer checks, or shorter tags and outputs",
                 COMMAND_BYTES_MAX >> 20

@@ -103,7 +103,11 @@ mod tests {
         let source = include_str!("operations.rs");
         let (source, _) = source.split_once("#[cfg(test)]").unwrap();
         let parts: Vec<&str> = source.split('"').collect();
-        let literals = parts.chunks_exact(2).map(|two| (two[0], two[1]));
+        let literals = parts
+            .as_chunks()
+            .0
+            .iter()
+            .map(|&[before, name]| (before, name));
         let limited = literals
             .filter(|(before, name)| !before.trim_end().ends_with("exempt(") && name.contains('.'));
         let mut limited: Vec<&str> = limited.map(|(_, name)| name).collect();

@@ -153,7 +153,7 @@ impl StateQuota {
         if !Stamped::is_kv(command)
             && self
                 .unmeasured_bytes_left
-                .fetch_update(Relaxed, Relaxed, spend)
+                .try_update(Relaxed, Relaxed, spend)
                 .is_err()
         {
             self.due.notify_one();

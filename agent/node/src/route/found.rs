@@ -25,8 +25,7 @@ pub(crate) fn decoded_bytes(rows: usize, content: &impl Serialize) -> usize {
 }
 
 fn encoded_bytes(content: &impl Serialize) -> usize {
-    let size = postcard::ser_flavors::Size::default();
-    postcard::serialize_with_flavor(content, size).unwrap_or(0)
+    postcard::serialized_size(content).unwrap_or(0)
 }
 
 /// The source from which the answer to a query is built. Pass its methods the same query that produced it.

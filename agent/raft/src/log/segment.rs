@@ -155,7 +155,7 @@ impl Header {
             bytes[FLAGS_OFFSET] |= SUCCESSOR;
         }
 
-        bytes = postcard::to_extend(&wire, bytes).expect("postcard can serialize a segment header");
+        agent_state::encoding::append(&wire, &mut bytes);
         let body =
             u32::try_from(bytes.len() - PREFIX_BYTES).expect("numbers only, below 200 bytes");
         bytes[12..16].copy_from_slice(&body.to_le_bytes());
@@ -192,7 +192,7 @@ impl Header {
         }
 
         let (wire, _) = postcard::take_from_bytes::<WireHeader>(&used[PREFIX_BYTES..])
-            .map_err(|e| bad(&e.to_string()))?;
+            .map_err(|e| bad(&format!("{e:?}")))?;
         Ok(Self {
             nonce: wire.nonce,
             number: wire.number,

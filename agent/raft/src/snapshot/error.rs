@@ -103,12 +103,12 @@ pub enum Error {
         reason: String,
     },
     /// The header has a valid checksum, so it is not damaged, but it cannot be decoded.
-    #[error("corrupt snapshot: {} at offset 0: snapshot header: valid checksum, but {source}", .path.display())]
+    #[error("corrupt snapshot: {} at offset 0: snapshot header: valid checksum, but {source:?}", .path.display())]
     Undecodable {
         /// The file.
         path: PathBuf,
         /// What is wrong.
-        source: postcard::Error,
+        source: agent_state::encoding::ReadError,
     },
     /// The snapshot was written by a newer release.
     #[error("snapshot {} has format version {found}, this binary supports {}", .path.display(), super::VERSION)]

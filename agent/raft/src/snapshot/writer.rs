@@ -208,7 +208,7 @@ fn header(meta: &Meta) -> Vec<u8> {
     let mut bytes = MAGIC.to_vec();
     bytes.extend_from_slice(&u16::from(VERSION).to_le_bytes());
     bytes.resize(PREFIX_BYTES, 0);
-    bytes = postcard::to_extend(meta, bytes).expect("postcard can serialize snapshot metadata");
+    agent_state::encoding::append(meta, &mut bytes);
     let body = u32::try_from(bytes.len() - PREFIX_BYTES).expect("a few servers, and some ids");
     bytes[12..16].copy_from_slice(&body.to_le_bytes());
     let crc = super::reader::header_checksum(&bytes);

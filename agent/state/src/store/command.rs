@@ -555,10 +555,10 @@ pub enum DecodeError {
         understood: u32,
     },
     /// Truncated or damaged.
-    #[error("malformed: {source}")]
+    #[error("malformed: {source:?}")]
     Malformed {
         /// The error of postcard.
-        source: postcard::Error,
+        source: crate::encoding::ReadError,
     },
     /// There are trailing bytes after the encoded value.
     #[error("{bytes} bytes too many")]

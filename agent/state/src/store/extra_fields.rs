@@ -171,10 +171,10 @@ mod tests {
             mesh,
             [0_u8; 2],
         );
-        let bytes = postcard::to_stdvec(&web).expect("the service serialises");
+        let bytes = postcard::to_vec(&web).expect("the service serialises");
         assert_eq!(
             bytes,
-            postcard::to_stdvec(&layout).expect("the layout serialises")
+            postcard::to_vec(&layout).expect("the layout serialises")
         );
         let again: Service = postcard::from_bytes(&bytes).expect("the same type");
         assert_eq!(again, web);

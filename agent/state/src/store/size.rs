@@ -187,7 +187,7 @@ fn keep_largest(parts: impl IntoIterator<Item = StatePart>) -> Vec<StatePart> {
 }
 
 pub(super) fn encoded_len(row: &(impl Serialize + ?Sized)) -> u64 {
-    postcard::experimental::serialized_size(row).unwrap_or(0) as u64
+    postcard::serialized_size(row).unwrap_or(0) as u64
 }
 
 struct Sizes(BTreeMap<&'static str, u64>);

@@ -261,7 +261,7 @@ pub(super) fn write_rows<S: RowSink>(tables: &Tables, pieces: &mut S) -> Result<
 /// Row count and encoded bytes of each kind of row, largest first.
 pub(super) fn sizes(tables: &Tables) -> Vec<(&'static str, usize, usize)> {
     fn of<T: Serialize>(rows: impl IntoIterator<Item = T>) -> (usize, usize) {
-        let len = |row: T| postcard::to_stdvec(&row).map_or(0, |bytes| bytes.len());
+        let len = |row: T| postcard::to_vec(&row).map_or(0, |bytes| bytes.len());
         rows.into_iter()
             .fold((0, 0), |(count, bytes), row| (count + 1, bytes + len(row)))
     }
@@ -644,7 +644,7 @@ fn rows<T: DeserializeOwned>(
                 into.push(row);
                 rest = after;
             }
-            Err(postcard::Error::DeserializeUnexpectedEnd) if !complete => break,
+            Err(error) if !complete && crate::encoding::is_truncation(&error) => break,
             Err(source) => return Err(DecodeError::Malformed { source }),
         }
     }

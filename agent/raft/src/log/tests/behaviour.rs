@@ -1,7 +1,5 @@
 use std::io::ErrorKind;
 
-use futures::StreamExt as _;
-
 use super::*;
 use agent_env::RealDisk;
 

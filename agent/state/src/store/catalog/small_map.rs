@@ -176,8 +176,8 @@ mod tests {
             for key in ["", "a", "b", "c", "d"] {
                 prop_assert_eq!(small.get(key), tree.get(key));
             }
-            let stored = postcard::to_stdvec(&tree).unwrap();
-            prop_assert_eq!(&postcard::to_stdvec(&small).unwrap(), &stored);
+            let stored = postcard::to_vec(&tree).unwrap();
+            prop_assert_eq!(&postcard::to_vec(&small).unwrap(), &stored);
             prop_assert_eq!(postcard::from_bytes::<SmallMap<u8>>(&stored).unwrap(), small);
         }
     }

@@ -294,10 +294,10 @@ mod tests {
         let mut wanted = vec![1, 2, 0xc3, 0xa4, 0xac, 2, 2, b'h', b'i', 1, 16];
         wanted.extend(Uuid::from_u128(7).as_bytes());
         wanted.extend([2, 0x82, 1]);
-        assert_eq!(postcard::to_stdvec(&entry).unwrap(), wanted);
+        assert_eq!(postcard::to_vec(&entry).unwrap(), wanted);
 
         let empty = KvEntry::new("", &Bytes::new(), KvMeta::default());
-        assert_eq!(postcard::to_stdvec(&empty).unwrap(), vec![0_u8; 7]);
+        assert_eq!(postcard::to_vec(&empty).unwrap(), vec![0_u8; 7]);
     }
 
     #[test]
@@ -307,7 +307,7 @@ mod tests {
             let entry = KvEntry::new("key", &value, KvMeta::default());
             assert_eq!((entry.key(), entry.value()), ("key", &value[..]));
             assert_eq!(entry.value_bytes(), value);
-            let binary = postcard::to_stdvec(&entry).unwrap();
+            let binary = postcard::to_vec(&entry).unwrap();
             assert_eq!(postcard::from_bytes::<KvEntry>(&binary).unwrap(), entry);
             let json = serde_json::to_string(&entry).unwrap();
             assert_eq!(serde_json::from_str::<KvEntry>(&json).unwrap(), entry);

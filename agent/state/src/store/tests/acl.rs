@@ -416,7 +416,7 @@ fn token_name_is_returned_by_queries_and_can_be_cleared() {
     assert!(f.store.acl().has_token_names());
     // The token has its name both in the server's own answer and after the answer was serialised.
     let answer = ask(&f, AclQuery::SecretToken("a".into()));
-    let sent = postcard::from_bytes(&postcard::to_stdvec(&answer).unwrap()).unwrap();
+    let sent = postcard::from_bytes(&postcard::to_vec(&answer).unwrap()).unwrap();
     for answer in [answer, sent] {
         let (rows, _) = AclAnswer::into_tokens(answer).unwrap();
         assert_eq!(rows[0].name, "Ann");

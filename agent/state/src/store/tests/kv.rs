@@ -239,6 +239,6 @@ fn json_has_consuls_fields_in_consuls_order() {
         )
     );
     assert_eq!(serde_json::from_str::<KvEntry>(&json).unwrap(), entry);
-    let binary = postcard::to_stdvec(&entry).unwrap();
+    let binary = postcard::to_vec(&entry).unwrap();
     assert_eq!(postcard::from_bytes::<KvEntry>(&binary).unwrap(), entry);
 }

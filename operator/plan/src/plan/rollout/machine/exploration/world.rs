@@ -101,8 +101,8 @@ impl World {
         if self.has_passed_check != Some(true) {
             events.extend([true, false].map(|has_passed| Event::CheckEnds { has_passed }));
         }
-        for group in 0..self.groups.len() {
-            if self.groups[group].rollout.state.needs_rollback_check() {
+        for (group, members) in self.groups.iter().enumerate() {
+            if members.rollout.state.needs_rollback_check() {
                 events.extend(
                     [true, false].map(|has_passed| Event::RollbackCheckEnds { group, has_passed }),
                 );
