@@ -35,10 +35,16 @@ jobs:
         with:
           # The release before this one is built from its commit.
           fetch-depth: 0
-      - uses: actions/setup-go@v6
+      - uses: actions/setup-go@v7
         with:
-          go-version: stable
+          go-version: "1.27"
           cache-dependency-path: tests/clients/go/go.sum
+      - uses: actions/setup-python@v7
+        with:
+          python-version-file: .python-version
+      - uses: actions/setup-node@v7
+        with:
+          node-version: 26
       # rustup is on the runner, and installs what rust-toolchain.toml names.
       - uses: actions/cache@v5
         with:

@@ -16,6 +16,28 @@ jobs:
         with:
           # The release before this one is built from its commit.
           fetch-depth: 0
+      - uses: actions/setup-go@v7
+        with:
+          go-version: "1.27"
+          cache: false
+      - uses: actions/setup-python@v7
+        with:
+          python-version-file: .python-version
+      - uses: actions/setup-node@v7
+        with:
+          node-version: 26
+      - uses: actions/setup-java@v6
+        with:
+          distribution: temurin
+          java-version: 25
+      - name: Install Maven with the runner's older Maven
+        run: |
+          cd "$RUNNER_TEMP"
+          mvn --quiet --batch-mode dependency:copy "-Dartifact=org.apache.maven:apache-maven:$VERSION:tar.gz:bin" -DoutputDirectory=.
+          tar -xf "apache-maven-$VERSION-bin.tar.gz"
+          echo "$PWD/apache-maven-$VERSION/bin" >>"$GITHUB_PATH"
+        env:
+          VERSION: 3.10.3
       # For Consul, Traefik and OpenTofu from conda-forge.
       - uses: mamba-org/setup-micromamba@v3
         with:
