@@ -114,7 +114,7 @@ function findError(text) {
 
 /** @param {string} text */
 function* tokens(text) {
-  for (let at = after(SPACE, text, 0); at < text.length; ) {
+  for (let at = after(SPACE, text, 0); at < text.length;) {
     // A quote that is never closed is a token, too: no rule accepts it.
     const end = Math.max(after(TOKEN, text, at), at + 1);
     yield { token: text.slice(at, end), at };

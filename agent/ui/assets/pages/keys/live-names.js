@@ -40,7 +40,7 @@ function namesQuery() {
     const first = response.data;
     const found = [...first.Keys];
 
-    for (let next = first.Next; next !== ""; ) {
+    for (let next = first.Next; next !== "";) {
       const pageQuery = { ...query, index: undefined, wait: undefined, "page-after": next };
       const page = await get(url, { query: pageQuery, signal });
       found.push(...page.data.Keys);

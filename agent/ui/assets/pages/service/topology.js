@@ -44,7 +44,7 @@ export function topology(context, name) {
     const to = worstFirst(Upstreams).map((link) => ({ link, source: name, destination: link.Name }));
     const empty = nothing(filter, "services", "None");
     const main = [h("div", { class: "line" }, h("strong", null, name)), h("div", { class: "line detail" }, Protocol)];
-    /** @type {(label: keyof states, rows: Connection[]) => import("../../lib/render.js").Children} */
+    /** @type {(label: keyof typeof states, rows: Connection[]) => import("../../lib/render.js").Children} */
     const list = (label, rows) => {
       const none = nothing(filter, label.toLowerCase(), `No ${label.toLowerCase()}.`);
       const options = { label, rows, empty: none, state: states[label], columns: columns(context, connections) };
