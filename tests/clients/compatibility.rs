@@ -52,9 +52,9 @@ const CLIENTS: [(&str, &str); 5] = [
         "go",
         "Consul's Go modules `github.com/hashicorp/consul/api/v2` 2.0.0 and `github.com/hashicorp/consul/api` 1.35.0",
     ),
-    ("python", "`py-consul` 1.6.0"),
+    ("python", "`py-consul` 1.9.0"),
     ("node", "the npm package `consul` 2.0.1"),
-    ("prometheus", "the service discovery of Prometheus 2.54.1"),
+    ("prometheus", "the service discovery of Prometheus 3.17.0"),
     ("curl", "the curl examples in Consul's documentation"),
 ];
 
@@ -166,11 +166,11 @@ fn client_versions_match_the_pinned_ones() {
         ("go", "go/go.mod", "hashicorp/consul/api v"),
         ("python", "python/requirements.txt", "py-consul=="),
         ("node", "node/package.json", "\"consul\": \""),
-        // Version 2.N of Prometheus is v0.N of its module.
+        // Version 3.17 of Prometheus is v0.317 of its module.
         (
             "prometheus",
             "prometheus/go.mod",
-            "prometheus/prometheus v0.",
+            "prometheus/prometheus v0.3",
         ),
     ] {
         let (_, package) = CLIENTS
@@ -179,7 +179,7 @@ fn client_versions_match_the_pinned_ones() {
             .expect("it is in the list");
         let version = package.split(' ').next_back().expect("a version");
         let version = if client == "prometheus" {
-            version.strip_prefix("2.").unwrap_or(version)
+            version.strip_prefix("3.").unwrap_or(version)
         } else {
             version
         };

@@ -1,7 +1,8 @@
 module consulcluster.dev/tests/bench/etcd
 
-go 1.24.0
+go 1.27.0
 
+// The figures in docs/reference/benchmarks.md name this version of etcd. Measure again after changing it.
 require (
 	go.etcd.io/etcd/client/v3 v3.6.4
 	go.etcd.io/etcd/server/v3 v3.6.4

@@ -106,7 +106,7 @@ pub(super) fn page() -> String {
     let failing: Vec<_> = FAILING.iter().chain(of_one_version).copied().collect();
     failing_table(&mut page, &failing);
     page.push_str(
-        "\n`py-consul` 1.8.0, without two tests that need a container (`test_agent_checks` and \
+        "\n`py-consul` 1.9.0, without two tests that need a container (`test_agent_checks` and \
          `test_service_multi_check`):\n\n",
     );
     let lines = FAILING_PYTHON.lines();
