@@ -24,15 +24,13 @@ fn playbook_rerun_after_a_leader_change_finds_the_objects_of_the_first_run() {
         secure.cluster.folder(),
     );
     command.arg(secure.write_file("playbook.yaml", &playbook));
-    command
-        .env("REQUESTS_CA_BUNDLE", secure.ca_file())
-        .env("LC_ALL", "C.UTF-8");
+    command.env("LC_ALL", "C.UTF-8");
 
     let first = run(&mut command).success();
     assert!(first.contains("changed=5"), "{first}");
     secure.kill_leader();
     secure.wait_for_passing("web", &["web1"]);
     let second = run(&mut command).success();
-    // The modules always rewrite a role or token that links to other objects by name. They do the same against Consul.
-    assert!(second.contains("changed=2"), "{second}");
+    // The modules always rewrite a role that links to a policy by name. They do the same against Consul.
+    assert!(second.contains("changed=1"), "{second}");
 }

@@ -1,11 +1,21 @@
 //! An application with Spring Cloud Consul registers itself, discovers instances, and reloads a property from a key.
 
+use std::path::Path;
+use std::process::Command;
+
 use serde_json::json;
 use tests::{Http, Process, Signal, eventually};
 
 use crate::page::Section;
 use crate::secure::Secure;
 use crate::{equal, installed, isolated, run, source};
+
+/// An isolated command of the JDK in the user's `PATH`, because the system's JDK may be too old.
+fn jdk_tool(name: &str, home: &Path) -> Command {
+    let mut command = isolated(name, home);
+    command.env("PATH", std::env::var_os("PATH").expect("PATH is set"));
+    command
+}
 
 #[test]
 #[ignore = "make test-all"]
@@ -21,14 +31,14 @@ fn application_discovers_itself_and_reloads_its_configuration() {
     let address = secure.cluster.block.socket(41, 8080);
     let home = secure.cluster.folder();
     let import = "-importcert -noprompt -keystore trust -storepass public -file".split(' ');
-    run(isolated("keytool", home).args(import).arg(secure.ca_file())).success();
-    run(isolated("javac", home)
-        .args(["-proc:none", "-d", ".", "-cp"])
+    run(jdk_tool("keytool", home).args(import).arg(secure.ca_file())).success();
+    run(jdk_tool("javac", home)
+        .args(["--release", "25", "-d", ".", "-cp"])
         .arg(libraries.join("*"))
         .arg(source("spring/Shop.java")))
     .success();
 
-    let mut java = isolated("java", home);
+    let mut java = jdk_tool("java", home);
     java.args([
         "-XX:TieredStopAtLevel=1",
         "-Djavax.net.ssl.trustStore=trust",

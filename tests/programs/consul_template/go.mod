@@ -1,6 +1,6 @@
 module consul-template
 
-go 1.26
+go 1.27.0
 
 tool github.com/hashicorp/consul-template
 
