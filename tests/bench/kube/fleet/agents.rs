@@ -116,6 +116,7 @@ fn itself(own: &Agent, servers: &BTreeMap<&str, &Agent>) -> Value {
         "Member": member(own),
         "Stats": {"raft": {
             "state": state, "term": "2", "num_peers": peers.to_string(), "last_log_index": "9", "commit_index": "9",
+            "last_log_term": "2", "latest_configuration_index": "3",
         }},
     })
 }
@@ -204,5 +205,29 @@ async fn converse(stream: TcpStream, fleet: &Mutex<Fleet>) -> io::Result<()> {
             .get_mut()
             .write_all(format!("{head}{body}").as_bytes())
             .await?;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_operator_can_read_the_responses_of_a_mock_agent() {
+        let member = Member {
+            cluster: "f0".to_owned(),
+            flagged: true,
+        };
+        let mut fleet = Fleet::default();
+        let pods = HashMap::from([("uid".to_owned(), ("f0-server-0".to_owned(), member))]);
+        let address = fleet.follow(pods)[0].1.into();
+        let answer = |path| fleet.answer(address, path).expect("an agent");
+
+        let answers = operator::observe::answers(
+            &answer("/v1/agent/self"),
+            &answer("/v1/agent/members"),
+            Some(&answer("/v1/operator/raft/configuration")),
+        );
+        assert_eq!(answers.expect("readable responses").peers.len(), 1);
     }
 }
