@@ -1,19 +1,23 @@
 use std::env;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::LazyLock;
 
-/// `target/PROFILE` of the running test.
+/// `target/PROFILE` of the running program.
 fn profile_dir() -> PathBuf {
-    let test = env::current_exe().expect("the running test has a path");
-    // The executable is target/PROFILE/deps/TEST for a test, and target/PROFILE/bench for a binary.
-    let folder = test
-        .ancestors()
-        .skip(1)
-        .find(|folder| !folder.ends_with("deps"));
+    let program = env::current_exe().expect("the running program has a path");
+    let levels = if is_test(&program) { 5 } else { 1 };
+    let folder = program.ancestors().nth(levels);
     folder
-        .expect("the running test is in a directory")
+        .expect("the running program is in the target directory")
         .to_owned()
+}
+
+/// Whether this is `target/PROFILE/build/PACKAGE/HASH/out/TEST`, and not a binary such as `target/PROFILE/bench`.
+fn is_test(program: &Path) -> bool {
+    program
+        .parent()
+        .is_some_and(|folder| folder.ends_with("out"))
 }
 
 /// The previous release. `make test-e2e` builds it.
@@ -38,8 +42,8 @@ pub fn released_agent(version: &str) -> PathBuf {
 /// nothing outside of `cargo test`, or if make has already built them.
 fn build_binaries() -> Result<(), String> {
     let folder = profile_dir();
-    let is_test = env::current_exe().is_ok_and(|test| test.starts_with(folder.join("deps")));
-    let is_needed = is_test && env::var_os("BINARIES_ARE_BUILT").is_none();
+    let runs_test = env::current_exe().is_ok_and(|program| is_test(&program));
+    let is_needed = runs_test && env::var_os("BINARIES_ARE_BUILT").is_none();
     if !is_needed {
         return Ok(());
     }
