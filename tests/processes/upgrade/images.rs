@@ -74,6 +74,10 @@ fn an_image_contains_only_its_own_binary() {
         let licences = image.join("usr/share/doc/consulcluster/THIRD-PARTY");
         let licences = fs::read_to_string(licences).expect("a file");
         assert!(licences.contains("\nopenraft ") && licences.contains("Apache License"));
+        // The image has no ld.so.cache, so the loader only searches its default directories.
+        let folder_of = |name| found.iter().find_map(|file| file.strip_suffix(name));
+        assert!(folder_of("libc.so.6").is_some(), "{found:?}");
+        assert_eq!(folder_of("libgcc_s.so.1"), folder_of("libc.so.6"));
         let extra = found.iter().filter(|file| !is_allowed(file, program));
         assert_eq!(extra.collect::<Vec<_>>(), Vec::<&String>::new());
     }
