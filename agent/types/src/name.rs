@@ -1,5 +1,7 @@
 //! Checks that a name can be used in a request path, and has no stray spaces. Pure.
 
+use unicode_properties::{GeneralCategoryGroup, UnicodeGeneralCategory as _};
+
 /// The error for a name with non-printable characters, which request paths cannot contain.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
@@ -21,20 +23,10 @@ pub struct StraySpace {
 /// Whether each character is a letter, mark, number, punctuation, symbol or an ordinary space. The API refuses paths with
 /// other characters.
 pub fn is_printable(text: &str) -> bool {
-    if text.bytes().all(|b| (0x20..0x7f).contains(&b)) {
-        return true;
-    }
-    let mut buffer = String::with_capacity(8);
+    use GeneralCategoryGroup::{Other, Separator};
+
     text.chars().all(|c| {
-        if c.is_ascii() {
-            return (' '..='~').contains(&c);
-        }
-        // `escape_debug` changes only non-printable characters, with one exception: it also escapes a combining mark at the start
-        // of a string. Prepend a letter to avoid that.
-        buffer.clear();
-        buffer.push('a');
-        buffer.push(c);
-        buffer.escape_debug().count() == 2
+        (' '..='~').contains(&c) || !matches!(c.general_category_group(), Other | Separator)
     })
 }
 
