@@ -19,7 +19,7 @@ pub(crate) async fn create(writer: &mut Writer<'_>, object: &Manifest) -> Result
     let api = writer.dynamic(object.kind, object.namespace());
     match api.create(&post_params(), &body).await {
         Ok(stored) => writer.record(object.kind, stored.metadata),
-        Err(kube::Error::Api(status)) if status.code == 409 => return Ok(false),
+        Err(kube::Error::Api(status)) if status.is_already_exists() => return Ok(false),
         Err(error) => return Err(error.into()),
     }
     Ok(true)

@@ -158,6 +158,21 @@ async fn a_bootstrap_has_the_same_result_despite_a_fault_in_any_request() {
     }
 }
 
+/// The API server also answers 409 when a creation loses the race for the counter of a quota.
+#[tokio::test]
+async fn a_conflict_is_not_taken_for_an_object_that_exists() {
+    let start = FakeKube::new(json!({"servers": 1}));
+    let is_steady = |step: &Step| *step == Step::Steady;
+    let calm = start.fork();
+    run_until(&calm, "without a fault", is_steady).await;
+    let creates_claim = |request: &String| request.starts_with("POST persistentvolumeclaims");
+    let request = calm.world().requests.iter().position(creates_claim);
+
+    start.world().cut = Some((request.unwrap(), Cut::Conflict));
+    run_until(&start, "with a conflict", is_steady).await;
+    assert!(start.world().writes.iter().any(creates_claim));
+}
+
 #[test]
 fn the_sampled_faults_cover_every_request_kind_and_every_fault_kind() {
     let kinds: Vec<String> = (0..100)

@@ -542,7 +542,7 @@ impl Worker {
             Api::namespaced_with(self.shared.client.clone(), namespace, &resource);
         match api.create(&post_params(), &value).await {
             Ok(_) => Ok(()),
-            Err(kube::Error::Api(status)) if status.code == 409 => Ok(()),
+            Err(kube::Error::Api(status)) if status.is_already_exists() => Ok(()),
             Err(error) => Err(error.into()),
         }
     }
