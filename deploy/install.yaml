@@ -2609,7 +2609,7 @@ spec:
                     - message: use keys like team or example.com/team
                       rule: self.all(k, k.matches('^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$') && k.indexOf('/') <= 253)
                     - message: remove reserved keys
-                      messageExpression: '''remove the key %s, which the operator or Kubernetes sets''.format([self.filter(k, k.matches(''^((.*[.])?consulcluster[.]dev/.*|app[.]kubernetes[.]io/(name|instance|managed-by)|(apps|batch|statefulset|endpointslice|pv)[.]kubernetes[.]io/.*|kubernetes[.]io/service-name|controller-revision-hash|pod-template-generation|controller-uid|job-name)$''))[0]])'
+                      messageExpression: '''remove the key '' + self.filter(k, k.matches(''^((.*[.])?consulcluster[.]dev/.*|app[.]kubernetes[.]io/(name|instance|managed-by)|(apps|batch|statefulset|endpointslice|pv)[.]kubernetes[.]io/.*|kubernetes[.]io/service-name|controller-revision-hash|pod-template-generation|controller-uid|job-name)$''))[0] + '', which the operator or Kubernetes sets'''
                       rule: self.all(k, !k.matches('^((.*[.])?consulcluster[.]dev/.*|app[.]kubernetes[.]io/(name|instance|managed-by)|(apps|batch|statefulset|endpointslice|pv)[.]kubernetes[.]io/.*|kubernetes[.]io/service-name|controller-revision-hash|pod-template-generation|controller-uid|job-name)$'))
                   labels:
                     additionalProperties:
@@ -2623,7 +2623,7 @@ spec:
                     - message: use keys like team or example.com/team
                       rule: self.all(k, k.matches('^([a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$') && k.indexOf('/') <= 253)
                     - message: remove reserved keys
-                      messageExpression: '''remove the key %s, which the operator or Kubernetes sets''.format([self.filter(k, k.matches(''^((.*[.])?consulcluster[.]dev/.*|app[.]kubernetes[.]io/(name|instance|managed-by)|(apps|batch|statefulset|endpointslice|pv)[.]kubernetes[.]io/.*|kubernetes[.]io/service-name|controller-revision-hash|pod-template-generation|controller-uid|job-name)$''))[0]])'
+                      messageExpression: '''remove the key '' + self.filter(k, k.matches(''^((.*[.])?consulcluster[.]dev/.*|app[.]kubernetes[.]io/(name|instance|managed-by)|(apps|batch|statefulset|endpointslice|pv)[.]kubernetes[.]io/.*|kubernetes[.]io/service-name|controller-revision-hash|pod-template-generation|controller-uid|job-name)$''))[0] + '', which the operator or Kubernetes sets'''
                       rule: self.all(k, !k.matches('^((.*[.])?consulcluster[.]dev/.*|app[.]kubernetes[.]io/(name|instance|managed-by)|(apps|batch|statefulset|endpointslice|pv)[.]kubernetes[.]io/.*|kubernetes[.]io/service-name|controller-revision-hash|pod-template-generation|controller-uid|job-name)$'))
                 type: object
               config:

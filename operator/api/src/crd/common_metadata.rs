@@ -55,7 +55,7 @@ fn map_of(value: &Value) -> Schema {
             {
                 "rule": format!("self.all(k, !k.matches('{RESERVED}'))"),
                 "message": "remove reserved keys",
-                "messageExpression": format!("'remove the key %s, which the operator or Kubernetes sets'.format([self.filter(k, k.matches('{RESERVED}'))[0]])"),
+                "messageExpression": format!("'remove the key ' + self.filter(k, k.matches('{RESERVED}'))[0] + ', which the operator or Kubernetes sets'"),
             },
         ],
     })

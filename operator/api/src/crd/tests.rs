@@ -331,6 +331,25 @@ fn env_volumes_mounts_and_sidecars_have_cel_rules_against_reserved_names() {
     }
 }
 
+/// An API server refuses a whole CRD if one expression does not compile.
+#[test]
+fn no_expression_calls_a_function_that_kubernetes_1_29_lacks() {
+    let too_new = [
+        ".format(",
+        "strings.quote(",
+        ".transformList(",
+        ".transformMap(",
+        "isIP(",
+        "isCIDR(",
+        "isSemver(",
+    ];
+    for (name, manifest) in manifests().unwrap() {
+        for function in too_new {
+            assert!(!manifest.contains(function), "{name} calls {function})");
+        }
+    }
+}
+
 #[test]
 fn parse_errors_point_out_misleading_characters() {
     let good = format!("{HEAD}spec:\n  servers: 3\n");
