@@ -355,6 +355,17 @@ impl Agent {
         })
     }
 
+    /// Waits until a server that was started with `-bootstrap` and no data has stored that it belongs to its new cluster. It can
+    /// lead a moment earlier, so a test that then kills the server and changes its files must wait for this.
+    ///
+    /// # Panics
+    /// If that does not happen in time.
+    #[track_caller]
+    pub fn wait_until_formed(&self) {
+        self.wait_for_line("consul: formed cluster");
+        self.wait_for_leader();
+    }
+
     /// Waits until the agent accepts an ACL token. A new leader creates the management token only after its election.
     ///
     /// # Panics

@@ -107,7 +107,7 @@ fn directories_in_use_or_from_two_clusters_are_rejected_unchanged() {
     let mut cluster = Cluster::new();
     for name in ["A", "B"] {
         cluster[name].start(&["-server", "-bootstrap"]);
-        cluster[name].wait_for_leader();
+        cluster[name].wait_until_formed();
         cluster[name].put("/v1/kv/key", name);
     }
     let before = ids(&cluster["A"]);
@@ -160,7 +160,7 @@ fn a_server_pod_refuses_the_data_of_another_namespace_until_it_is_cloned() {
         server.start(&["-server", flag]);
     };
     start_in(server, "prod", "-bootstrap");
-    server.wait_for_leader();
+    server.wait_until_formed();
     server.put("/v1/kv/key", "kept");
     server.kill();
     let id = "00000000-0000-4000-8000-000000000007";

@@ -137,7 +137,7 @@ fn a_running_server_repairs_damaged_files_and_reports_a_disk_that_keeps_failing(
     let mut cluster = Cluster::new();
     let flags = ["-server", "-bootstrap", METRICS];
     cluster["A"].start(&flags);
-    cluster["A"].wait_for_leader();
+    cluster["A"].wait_until_formed();
     write(&cluster, &["A"], "key");
     let verify = |cluster: &Cluster| cluster["A"].cli(&VERIFY);
     assert!(verify(&cluster).success().contains("All files are intact."));
@@ -212,7 +212,7 @@ fn server_with_a_damaged_log_refuses_to_start_until_its_peers_have_a_leader() {
 fn damaged_server_refuses_requests_while_it_waits_for_a_leader() {
     let mut cluster = Cluster::new();
     cluster["A"].start(&["-server", "-bootstrap"]);
-    cluster["A"].wait_for_leader();
+    cluster["A"].wait_until_formed();
     write(&cluster, &["A"], "key");
     cluster["A"].kill();
     damage_value(&cluster["A"], "key");
@@ -231,7 +231,7 @@ fn only_server_that_has_lost_its_log_says_so_and_can_start_over() {
     let server = &mut cluster["A"];
     let flags = ["-server", "-bootstrap"];
     server.start(&flags);
-    server.wait_for_leader();
+    server.wait_until_formed();
     server.kill();
     fs::remove_dir_all(server.data.join("raft/wal")).expect("a log");
 
@@ -255,7 +255,7 @@ fn single_server_with_a_damaged_log_refuses_to_start_but_is_recoverable_up_to_th
     let mut cluster = Cluster::new();
     let flags = ["-server", "-bootstrap"];
     cluster["A"].start(&flags);
-    cluster["A"].wait_for_leader();
+    cluster["A"].wait_until_formed();
     let id = cluster["A"].node_id();
 
     // The repair of a running server takes a snapshot.

@@ -113,7 +113,7 @@ fn a_majority_with_rolled_back_disks_catches_up_from_a_server_with_a_new_address
 fn a_first_server_rolled_back_to_its_bootstrap_state_does_not_elect_itself() {
     let mut cluster = Cluster::new();
     cluster["A"].start(&["-server", "-bootstrap"]);
-    cluster["A"].wait_for_leader();
+    cluster["A"].wait_until_formed();
     cluster["A"].put("/v1/kv/early", "1");
     save(&cluster, "A");
     let first = cluster.address("A");

@@ -89,7 +89,7 @@ fn only_server_keeps_all_writes_whichever_file_is_damaged() {
     let mut cluster = Cluster::new();
     let flags = [&FLAGS[..], &["-bootstrap", "-hcl=raft_trailing_logs=5"]].concat();
     cluster["A"].start(&flags);
-    cluster["A"].wait_for_leader();
+    cluster["A"].wait_until_formed();
     eventually("the server has an earlier snapshot", || {
         cluster["A"].put("/v1/kv/filler", "1");
         let snapshots = files(&cluster["A"].data.join("raft/snapshots"));
