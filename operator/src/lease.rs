@@ -87,6 +87,8 @@ pub(crate) struct Elector {
     held: Held,
     /// The Lease's resource version, and the time when this process first saw that version.
     seen: Option<(Option<String>, Instant)>,
+    /// The Lease as the API server stored it, if this replica's last attempt has succeeded.
+    written: Option<Lease>,
 }
 
 impl Elector {
@@ -99,6 +101,7 @@ impl Elector {
             watched: String::new(),
             held: Held::default(),
             seen: None,
+            written: None,
         }
     }
 
@@ -205,9 +208,21 @@ impl Elector {
         Ok(())
     }
 
-    /// Reads the Lease and updates it if possible. Returns whether this replica is the leader.
+    /// Acquires or renews the Lease if possible. Returns whether this replica is the leader.
     async fn turn(&mut self) -> Result<bool, CallError> {
+        // The leader need not read first: the API server refuses the write if the Lease has changed or is gone.
+        if let Some(lease) = self.written.take() {
+            match self.claim(Some(lease)).await {
+                Err(error) if error.is_outdated() => {}
+                result => return result,
+            }
+        }
         let lease = within_time_limit(self.api.get_opt(&self.name)).await?;
+        self.claim(lease).await
+    }
+
+    /// Updates this version of the Lease, unless another replica holds it. Returns whether this replica is the leader.
+    async fn claim(&mut self, lease: Option<Lease>) -> Result<bool, CallError> {
         // Take the timestamp between the read and the write. After the read, so that another replica's Lease is never considered
         // expired too early. Before the write, so that this replica never overestimates how long its own Lease lasts.
         let now = Instant::now();
@@ -227,15 +242,15 @@ impl Elector {
         set_label(&mut lease.metadata, names::OPERATOR_LEASE, "true");
         annotate(&mut lease.metadata, names::WATCHED_NAMESPACE, &self.watched);
         self.fill(lease.spec.get_or_insert_default(), action);
-        let is_written = within_time_limit(self.write(&lease, action)).await?;
-        if is_written {
+        self.written = within_time_limit(self.write(&lease, action)).await?;
+        if self.written.is_some() {
             self.held.set(Some(now));
         }
-        Ok(is_written)
+        Ok(self.written.is_some())
     }
 
-    /// Writes the Lease. Returns `false` if another replica acquired it first.
-    async fn write(&self, lease: &Lease, action: Action) -> Result<bool, kube::Error> {
+    /// Writes the Lease, and returns it as stored. Returns `None` if another replica acquired it first.
+    async fn write(&self, lease: &Lease, action: Action) -> Result<Option<Lease>, kube::Error> {
         let params = PostParams::default();
         // The update contains the resource version, so only one of two replicas can succeed.
         let written = match action {
@@ -243,11 +258,11 @@ impl Elector {
             _ => self.api.replace(&self.name, &params, lease).await,
         };
         match written {
-            Ok(_) => Ok(true),
+            Ok(stored) => Ok(Some(stored)),
             // A conflict means that another replica won, except for a renewal, which may conflict with this replica's own delayed
             // renewal. In that case, return the error; the next read shows who holds the Lease.
             Err(kube::Error::Api(status)) if status.code == 409 && action != Action::Renew => {
-                Ok(false)
+                Ok(None)
             }
             Err(error) => Err(error),
         }
@@ -274,6 +289,16 @@ enum CallError {
     Timeout,
 }
 
+impl CallError {
+    /// Whether a write was refused because the Lease has changed or was deleted.
+    fn is_outdated(&self) -> bool {
+        let CallError::Api(error) = self else {
+            return false;
+        };
+        matches!(&**error, kube::Error::Api(status) if matches!(status.code, 404 | 409))
+    }
+}
+
 async fn within_time_limit<T>(
     calls: impl Future<Output = Result<T, kube::Error>>,
 ) -> Result<T, CallError> {
@@ -289,6 +314,7 @@ mod tests {
 
     use http::{Request, Response};
     use kube::client::Body;
+    use serde_json::json;
 
     use super::*;
     use operator_kube::client;
@@ -330,6 +356,50 @@ mod tests {
         assert!(held.holds());
         held.set(Instant::now().checked_sub(WRITE_TIME));
         assert!(!held.holds());
+    }
+
+    /// An elector "a" whose API server answers each request with the next of `answers`: a status, and the Lease's holder. Also
+    /// returns the methods of the requests.
+    fn scripted(answers: &'static [(u16, &str)]) -> (Elector, Arc<Mutex<Vec<String>>>) {
+        let methods = Arc::new(Mutex::new(Vec::new()));
+        let recorded = Arc::clone(&methods);
+        let service = tower::service_fn(move |request: Request<Body>| {
+            let mut methods = recorded.lock();
+            let (code, holder) = answers[methods.len()];
+            methods.push(request.method().to_string());
+            let body = if code == 200 {
+                let metadata = json!({"resourceVersion": methods.len().to_string()});
+                json!({"metadata": metadata, "spec": held_by(holder, 15)})
+            } else {
+                json!({"status": "Failure", "code": code})
+            };
+            let body = Body::from(body.to_string().into_bytes());
+            let response = Response::builder().status(code).body(body);
+            std::future::ready(Ok::<_, Infallible>(response.unwrap()))
+        });
+        let client = Client::new(service, "default");
+        (Elector::new(client, "prod", "lease", "a"), methods)
+    }
+
+    #[tokio::test]
+    async fn a_renewal_is_one_request() {
+        let (mut elector, methods) = scripted(&[(200, ""), (200, "a"), (200, "a"), (200, "a")]);
+        for _ in 0..3 {
+            assert!(elector.turn().await.unwrap());
+        }
+        assert_eq!(*methods.lock(), ["GET", "PUT", "PUT", "PUT"]);
+    }
+
+    #[tokio::test]
+    async fn a_lease_that_somebody_changed_is_read_again_at_once() {
+        let edited = &[(200, ""), (200, "a"), (409, ""), (200, "a"), (200, "a")];
+        let taken = &[(200, ""), (200, "a"), (409, ""), (200, "b")];
+        for (answers, is_leader) in [(&edited[..], true), (&taken[..], false)] {
+            let (mut elector, methods) = scripted(answers);
+            assert!(elector.turn().await.unwrap());
+            assert_eq!(elector.turn().await.unwrap(), is_leader);
+            assert_eq!(methods.lock().len(), answers.len());
+        }
     }
 
     /// The first renewal fails immediately and the later ones get no response, so the last attempt starts shortly before the
