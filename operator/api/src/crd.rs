@@ -66,8 +66,9 @@ pub use service::{Dns, ServiceOptions, ServiceType, TrafficPolicy};
 pub use snapshot::{
     ConsulRestore, ConsulRestoreSpec, ConsulRestoreStatus, ConsulSnapshot, ConsulSnapshotSchedule,
     ConsulSnapshotScheduleSpec, ConsulSnapshotScheduleStatus, ConsulSnapshotSpec,
-    ConsulSnapshotStatus, Destination, JobPhase, PvcDestination, RestoreSource, RestoreTest,
-    RestoreTestStatus, S3Destination, ServerSideEncryption, SnapshotRetention,
+    ConsulSnapshotStatus, Destination, ENCRYPTION_REMEDY, Encryption, JobPhase, PRIVATE_KEY,
+    PvcDestination, RestoreRetry, RestoreSource, RestoreTest, RestoreTestStatus, S3Destination,
+    ServerSideEncryption, SnapshotRetention,
 };
 pub use spec::{
     Acl, CaBundle, Gossip, MoveAside, PauseBefore, PodMetadata, PullPolicy, Recovery, Retain,

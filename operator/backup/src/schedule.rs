@@ -18,7 +18,7 @@ use super::{
 };
 use operator_api::crd::{
     ConsulCluster, ConsulRestore, ConsulSnapshot, ConsulSnapshotSchedule,
-    ConsulSnapshotScheduleStatus, ConsulSnapshotSpec, JobPhase, SnapshotRetention, condition,
+    ConsulSnapshotScheduleStatus, JobPhase, SnapshotRetention, condition,
 };
 use operator_api::k8s::{annotate, set_label};
 use operator_api::names;
@@ -343,13 +343,7 @@ fn snapshot_for(schedule: &ConsulSnapshotSchedule, time: Timestamp) -> ConsulSna
     let spec = &schedule.spec;
     let own = schedule.metadata.name.as_deref().unwrap_or_default();
     let stamp = time.strftime("%Y%m%d-%H%M%S");
-    let spec = ConsulSnapshotSpec {
-        cluster: spec.cluster.clone(),
-        destination: spec.destination.clone(),
-        time_limit_seconds: spec.time_limit_seconds,
-        resources: spec.resources.clone(),
-    };
-    let mut snapshot = ConsulSnapshot::new(&format!("{own}-{stamp}"), spec);
+    let mut snapshot = ConsulSnapshot::new(&format!("{own}-{stamp}"), spec.snapshot());
 
     // No owner: snapshots outlive their schedule.
     let metadata = &mut snapshot.metadata;

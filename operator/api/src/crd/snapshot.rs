@@ -8,6 +8,21 @@ use serde::{Deserialize, Serialize};
 
 use super::SecretRef;
 
+/// Key of the private key in the Secret that `privateKeySecret` names.
+pub const PRIVATE_KEY: &str = "private-key";
+
+/// The two ways to set `encryption`, for messages.
+pub const ENCRYPTION_REMEDY: &str = "set spec.encryption.recipients to a public key from `kubectl consulcluster keygen FILE`, or set spec.encryption.disabled to true";
+
+/// CEL rule that requires `encryption` of a new resource, and accepts a stored one without it.
+///
+/// Only a create request has no status: the API server drops it there, and gives every stored resource the default status.
+/// `optionalOldSelf` would say the same, but needs Kubernetes 1.30.
+fn requires_encryption() -> kube::core::Rule {
+    let message = format!("a snapshot holds every secret of the cluster: {ENCRYPTION_REMEDY}");
+    kube::core::Rule::new("has(self.status) || has(self.spec.encryption)").message(message.as_str())
+}
+
 /// Takes one snapshot of a cluster and verifies it.
 #[derive(CustomResource, KubeSchema, Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[kube(
@@ -27,7 +42,8 @@ use super::SecretRef;
     printcolumn(name = "Taken", type_ = "date", json_path = ".status.conditions[?(@.reason==\"Verified\")].lastTransitionTime"),
     printcolumn(name = "Location", type_ = "string", json_path = ".status.location", priority = 1),
     printcolumn(name = "Message", type_ = "string", json_path = ".status.message", priority = 1),
-    validation = Rule::new("size(self.metadata.name) <= 63").message("metadata.name must have at most 63 characters, because the file name contains it")
+    validation = Rule::new("size(self.metadata.name) <= 63").message("metadata.name must have at most 63 characters, because the file name contains it"),
+    validation = requires_encryption()
 )]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[x_kube(validation = Rule::new("self == oldSelf").message("a ConsulSnapshot cannot be changed: create a new one"))]
@@ -37,6 +53,9 @@ pub struct ConsulSnapshotSpec {
     pub cluster: String,
     /// Where the snapshot is stored.
     pub destination: Destination,
+    /// Who can read the snapshot. Required for a new resource.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encryption: Option<Encryption>,
     /// Time limit in seconds for all attempts together: 60 to 86400. Default: 3600.
     #[serde(default = "default_time_limit")]
     #[schemars(range(min = 60, max = 86_400))]
@@ -48,6 +67,35 @@ pub struct ConsulSnapshotSpec {
 
 fn default_time_limit() -> i64 {
     3600
+}
+
+/// Encryption of snapshots with age: either `recipients` or `disabled: true`.
+#[derive(KubeSchema, Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[x_kube(validation = Rule::new("has(self.recipients) != (has(self.disabled) && self.disabled)").message("encryption needs either recipients or disabled: true"))]
+pub struct Encryption {
+    /// Public keys, as `kubectl consulcluster keygen` prints them: 1 to 16. The private key of any of
+    /// them decrypts the snapshot.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(
+        length(min = 1, max = 16),
+        inner(length(max = 2048), regex(pattern = r"^age1[0-9a-z]+$"))
+    )]
+    pub recipients: Vec<String>,
+    /// Store plain snapshots. Whoever can read the destination can then read every token, value and
+    /// private key of the cluster.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub disabled: bool,
+}
+
+impl Encryption {
+    /// Encryption to these public keys. Without any, encryption is disabled.
+    pub fn to(recipients: Vec<String>) -> Self {
+        Self {
+            disabled: recipients.is_empty(),
+            recipients,
+        }
+    }
 }
 
 /// Storage of snapshots: either a PersistentVolumeClaim or an S3-compatible bucket.
@@ -239,9 +287,11 @@ pub struct ConsulSnapshotStatus {
     printcolumn(name = "Kept", type_ = "integer", json_path = ".status.kept"),
     printcolumn(name = "Restore-Tested", type_ = "date", json_path = ".status.restoreTest.lastSuccessTime"),
     printcolumn(name = "Message", type_ = "string", json_path = ".status.message", priority = 1),
-    validation = Rule::new("size(self.metadata.name) <= 40").message("metadata.name must have at most 40 characters, because snapshot names contain it")
+    validation = Rule::new("size(self.metadata.name) <= 40").message("metadata.name must have at most 40 characters, because snapshot names contain it"),
+    validation = requires_encryption()
 )]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
+#[x_kube(validation = Rule::new("has(self.encryption) || !has(oldSelf.encryption)").message("encryption cannot be removed: to store plain snapshots, set encryption.disabled to true"))]
 pub struct ConsulSnapshotScheduleSpec {
     /// Name of the ConsulCluster, in the same namespace.
     #[schemars(length(min = 1, max = 40))]
@@ -255,6 +305,10 @@ pub struct ConsulSnapshotScheduleSpec {
     pub time_zone: Option<String>,
     /// Where the snapshots are stored.
     pub destination: Destination,
+    /// Who can read the snapshots. Required for a new resource. A stored schedule without it saves plain
+    /// snapshots, and its condition `EncryptionChosen` is false.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encryption: Option<Encryption>,
     /// Which snapshots are kept.
     #[serde(default)]
     pub retention: SnapshotRetention,
@@ -274,6 +328,20 @@ pub struct ConsulSnapshotScheduleSpec {
     pub restore_test: Option<RestoreTest>,
 }
 
+impl ConsulSnapshotScheduleSpec {
+    /// A snapshot with the settings of this schedule. It is plain if the schedule has no `encryption`, so that backups go on.
+    pub fn snapshot(&self) -> ConsulSnapshotSpec {
+        let plain = || Encryption::to(Vec::new());
+        ConsulSnapshotSpec {
+            cluster: self.cluster.clone(),
+            destination: self.destination.clone(),
+            encryption: Some(self.encryption.clone().unwrap_or_else(plain)),
+            time_limit_seconds: self.time_limit_seconds,
+            resources: self.resources.clone(),
+        }
+    }
+}
+
 /// Settings of the restore tests of a schedule. A test never contacts the cluster.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
@@ -281,6 +349,11 @@ pub struct RestoreTest {
     /// Minimum time in hours between a successful test and the next test: 0 to 168. Default: 0.
     #[schemars(range(min = 0, max = 168))]
     pub min_interval_hours: i32,
+    /// Secret with the private key of encrypted snapshots, under `private-key`. Only the pod of the test
+    /// reads it, not the operator.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub private_key_secret: Option<String>,
     /// CPU and memory of the temporary server. Default: `resources` of the cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub resources: Option<ResourceRequirements>,
@@ -371,7 +444,7 @@ pub struct ConsulSnapshotScheduleStatus {
     /// Results of `spec.restoreTest`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore_test: Option<RestoreTestStatus>,
-    /// Conditions `Ready`, `Reconciling` and `Stalled`.
+    /// Conditions `Ready`, `Reconciling`, `Stalled` and `EncryptionChosen`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
@@ -388,24 +461,28 @@ pub struct ConsulSnapshotScheduleStatus {
     shortname = "ccrestore",
     namespaced,
     derive = "PartialEq",
-    doc = "Replaces the whole state of a running ConsulCluster with a snapshot: all current keys, services and sessions are lost. Runs at most once.",
+    doc = "Replaces the whole state of a running ConsulCluster with a snapshot: all current keys, services and sessions are lost. Changes the cluster at most once.",
     status = "ConsulRestoreStatus",
     printcolumn(name = "Cluster", type_ = "string", json_path = ".spec.cluster"),
     printcolumn(name = "Phase", type_ = "string", json_path = ".status.phase"),
+    printcolumn(name = "File", type_ = "string", json_path = ".status.file"),
+    printcolumn(name = "Taken", type_ = "date", json_path = ".status.snapshotTime"),
     printcolumn(name = "Index", type_ = "integer", json_path = ".status.index"),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
     printcolumn(name = "Message", type_ = "string", json_path = ".status.message", priority = 1),
-    validation = Rule::new("size(self.metadata.name) <= 63").message("metadata.name must have at most 63 characters")
+    validation = Rule::new("size(self.metadata.name) <= 63").message("metadata.name must have at most 63 characters"),
+    validation = Rule::new("self.spec == oldSelf.spec || !has(oldSelf.status) || oldSelf.status.phase == 'Pending'").message("a ConsulRestore can only be changed while it is Pending: wait for the running attempt, or create a new one")
 )]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-#[x_kube(validation = Rule::new("self == oldSelf").message("a ConsulRestore cannot be changed: create a new one"))]
+#[x_kube(validation = Rule::new("self.cluster == oldSelf.cluster").message("the cluster of a ConsulRestore cannot be changed: create a new one"))]
 pub struct ConsulRestoreSpec {
     /// Name of the ConsulCluster, in the same namespace. All its current state is replaced.
     #[schemars(length(min = 1, max = 40))]
     pub cluster: String,
-    /// The snapshot to restore.
+    /// The snapshot to restore. It can be corrected while the phase is `Pending`.
     pub source: RestoreSource,
-    /// Time limit in seconds: 60 to 86400. Default: 3600.
+    /// Time limit in seconds of an attempt: 60 to 86400. Default: 3600. Attempts that changed nothing are
+    /// repeated for this long, or without a limit while the cluster waits for `restoreFrom`.
     #[serde(default = "default_time_limit")]
     #[schemars(range(min = 60, max = 86_400))]
     pub time_limit_seconds: i64,
@@ -426,30 +503,36 @@ impl ConsulRestoreSpec {
     }
 }
 
-/// A snapshot, by the name of its ConsulSnapshot or by its file.
+/// A snapshot: a ConsulSnapshot, a file, or the newest file of a destination.
 #[derive(KubeSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-#[x_kube(validation = Rule::new("has(self.snapshot) ? !has(self.destination) && !has(self.file) : has(self.file)").message("set either a snapshot, or a file and its destination"))]
+#[x_kube(validation = Rule::new("has(self.snapshot) ? !has(self.destination) && !has(self.file) : has(self.destination) || has(self.file)").message("set either a snapshot, or a destination with an optional file"))]
 pub struct RestoreSource {
     /// Name of a ConsulSnapshot in the same namespace. The restore waits until it is complete.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub snapshot: Option<String>,
-    /// Storage that contains `file`. Omit it only for `operator local`, where `file` is a local
+    /// Storage that contains the snapshot. Omit it only for `operator local`, where `file` is a local
     /// path.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub destination: Option<Destination>,
-    /// File name, or last part of the S3 key.
+    /// File name, or last part of the S3 key. Default: the newest snapshot in `destination`, which must
+    /// hold the snapshots of only one cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 1024))]
     pub file: Option<String>,
+    /// Secret with the private key of an encrypted snapshot, under `private-key`. Only the pod that
+    /// restores the snapshot reads it, not the operator.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub private_key_secret: Option<String>,
 }
 
 /// Progress and result of a restore.
 #[derive(KubeSchema, Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(
-    validation = Rule::new("!has(oldSelf.jobUID) || (has(self.jobUID) && self.jobUID == oldSelf.jobUID)").message("jobUID cannot change once it is set"),
+    validation = Rule::new("!has(oldSelf.jobUID) || (has(self.jobUID) ? self.jobUID == oldSelf.jobUID : has(self.retry) && has(self.retry.jobUID) && self.retry.jobUID == oldSelf.jobUID)").message("jobUID cannot change once it is set, unless that Job has changed nothing"),
     validation = Rule::new("!(oldSelf.phase in ['Completed', 'Failed']) || self.phase == oldSelf.phase").message("the phase cannot change after the restore is Completed or Failed")
 )]
 pub struct ConsulRestoreStatus {
@@ -463,10 +546,21 @@ pub struct ConsulRestoreStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 32768))]
     pub message: Option<String>,
-    /// UID of the only Job that may run the restore. Written once, before the Job may start.
+    /// UID of the only Job that may run the restore. Written before the Job may start, and removed only
+    /// if the Job reports that it changed nothing.
     #[serde(default, rename = "jobUID", skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub job_uid: Option<String>,
+    /// The attempts that failed without changing the cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retry: Option<RestoreRetry>,
+    /// File name of the snapshot, or last part of the S3 key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 1024))]
+    pub file: Option<String>,
+    /// Time when the snapshot was taken.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub snapshot_time: Option<Time>,
     /// Full location of the snapshot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 2048))]
@@ -485,4 +579,25 @@ pub struct ConsulRestoreStatus {
     #[schemars(length(max = 16))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
     pub conditions: Vec<Condition>,
+}
+
+/// The attempts of a restore that failed without changing the cluster.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct RestoreRetry {
+    /// Generation of the spec that the attempts were made for.
+    pub generation: i64,
+    /// Number of attempts.
+    pub failures: i32,
+    /// Time when the first attempt failed.
+    pub since: Time,
+    /// Earliest time of the next attempt.
+    pub next_time: Time,
+    /// Error of the last attempt.
+    #[schemars(length(max = 32768))]
+    pub error: String,
+    /// UID of the last Job that reported that it changed nothing.
+    #[serde(default, rename = "jobUID", skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 64))]
+    pub job_uid: Option<String>,
 }

@@ -6,14 +6,14 @@
 use super::Context;
 use crate::snapshot::SafetySnapshotLookup;
 use crate::{Error, names};
-use operator_api::crd::{ConsulSnapshot, ConsulSnapshotSpec};
+use operator_api::crd::ConsulSnapshot;
 use operator_api::k8s::set_label;
 use operator_apply::Write;
 
 /// Label of a safety snapshot. Its value is the name of the cluster.
 const BEFORE_CHANGE: &str = "consulcluster.dev/before-change";
 
-/// Creates the snapshot, with the destination and the limits of the schedule.
+/// Creates the snapshot, with the destination, the encryption and the limits of the schedule.
 pub(super) fn take(context: &Context<'_>, name: &str) -> Result<Vec<Write>, Error> {
     let SafetySnapshotLookup::Absent {
         schedule: Some(schedule),
@@ -22,14 +22,7 @@ pub(super) fn take(context: &Context<'_>, name: &str) -> Result<Vec<Write>, Erro
         return Err(Error::Changed("the schedule was deleted".to_owned()));
     };
 
-    let schedule = schedule.spec.clone();
-    let spec = ConsulSnapshotSpec {
-        cluster: schedule.cluster,
-        destination: schedule.destination,
-        time_limit_seconds: schedule.time_limit_seconds,
-        resources: schedule.resources,
-    };
-    let mut snapshot = ConsulSnapshot::new(name, spec);
+    let mut snapshot = ConsulSnapshot::new(name, schedule.spec.snapshot());
     set_label(&mut snapshot.metadata, names::MANAGED_BY, names::MANAGER);
     set_label(&mut snapshot.metadata, BEFORE_CHANGE, context.name);
     Ok(vec![Write::Create(context.manifest(&snapshot))])
