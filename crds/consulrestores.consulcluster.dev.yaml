@@ -20,6 +20,12 @@ spec:
     - jsonPath: .status.phase
       name: Phase
       type: string
+    - jsonPath: .status.file
+      name: File
+      type: string
+    - jsonPath: .status.snapshotTime
+      name: Taken
+      type: date
     - jsonPath: .status.index
       name: Index
       type: integer
@@ -33,7 +39,7 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: 'Replaces the whole state of a running ConsulCluster with a snapshot: all current keys, services and sessions are lost. Runs at most once.'
+        description: 'Replaces the whole state of a running ConsulCluster with a snapshot: all current keys, services and sessions are lost. Changes the cluster at most once.'
         properties:
           spec:
             description: Replaces the state of a running cluster with a snapshot, once.
@@ -81,11 +87,11 @@ spec:
                     type: object
                 type: object
               source:
-                description: The snapshot to restore.
+                description: The snapshot to restore. It can be corrected while the phase is `Pending`.
                 properties:
                   destination:
                     description: |-
-                      Storage that contains `file`. Omit it only for `operator local`, where `file` is a local
+                      Storage that contains the snapshot. Omit it only for `operator local`, where `file` is a local
                       path.
                     nullable: true
                     properties:
@@ -214,8 +220,18 @@ spec:
                     - message: a destination must be either pvc or s3
                       rule: has(self.pvc) != has(self.s3)
                   file:
-                    description: File name, or last part of the S3 key.
+                    description: |-
+                      File name, or last part of the S3 key. Default: the newest snapshot in `destination`, which must
+                      hold the snapshots of only one cluster.
                     maxLength: 1024
+                    minLength: 1
+                    nullable: true
+                    type: string
+                  privateKeySecret:
+                    description: |-
+                      Secret with the private key of an encrypted snapshot, under `private-key`. Only the pod that
+                      restores the snapshot reads it, not the operator.
+                    maxLength: 253
                     minLength: 1
                     nullable: true
                     type: string
@@ -227,11 +243,13 @@ spec:
                     type: string
                 type: object
                 x-kubernetes-validations:
-                - message: set either a snapshot, or a file and its destination
-                  rule: 'has(self.snapshot) ? !has(self.destination) && !has(self.file) : has(self.file)'
+                - message: set either a snapshot, or a destination with an optional file
+                  rule: 'has(self.snapshot) ? !has(self.destination) && !has(self.file) : has(self.destination) || has(self.file)'
               timeLimitSeconds:
                 default: 3600
-                description: 'Time limit in seconds: 60 to 86400. Default: 3600.'
+                description: |-
+                  Time limit in seconds of an attempt: 60 to 86400. Default: 3600. Attempts that changed nothing are
+                  repeated for this long, or without a limit while the cluster waits for `restoreFrom`.
                 format: int64
                 maximum: 86400.0
                 minimum: 60.0
@@ -241,8 +259,8 @@ spec:
             - source
             type: object
             x-kubernetes-validations:
-            - message: 'a ConsulRestore cannot be changed: create a new one'
-              rule: self == oldSelf
+            - message: 'the cluster of a ConsulRestore cannot be changed: create a new one'
+              rule: self.cluster == oldSelf.cluster
           status:
             default:
               phase: Pending
@@ -292,13 +310,20 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              file:
+                description: File name of the snapshot, or last part of the S3 key.
+                maxLength: 1024
+                nullable: true
+                type: string
               index:
                 description: Raft index of the snapshot.
                 format: int64
                 nullable: true
                 type: integer
               jobUID:
-                description: UID of the only Job that may run the restore. Written once, before the Job may start.
+                description: |-
+                  UID of the only Job that may run the restore. Written before the Job may start, and removed only
+                  if the Job reports that it changed nothing.
                 maxLength: 64
                 nullable: true
                 type: string
@@ -326,6 +351,47 @@ spec:
                 - Completed
                 - Failed
                 type: string
+              retry:
+                description: The attempts that failed without changing the cluster.
+                nullable: true
+                properties:
+                  error:
+                    description: Error of the last attempt.
+                    maxLength: 32768
+                    type: string
+                  failures:
+                    description: Number of attempts.
+                    format: int32
+                    type: integer
+                  generation:
+                    description: Generation of the spec that the attempts were made for.
+                    format: int64
+                    type: integer
+                  jobUID:
+                    description: UID of the last Job that reported that it changed nothing.
+                    maxLength: 64
+                    nullable: true
+                    type: string
+                  nextTime:
+                    description: Earliest time of the next attempt.
+                    format: date-time
+                    type: string
+                  since:
+                    description: Time when the first attempt failed.
+                    format: date-time
+                    type: string
+                required:
+                - error
+                - failures
+                - generation
+                - nextTime
+                - since
+                type: object
+              snapshotTime:
+                description: Time when the snapshot was taken.
+                format: date-time
+                nullable: true
+                type: string
               startTime:
                 description: Time when the restore entered the phase `Running`.
                 format: date-time
@@ -333,8 +399,8 @@ spec:
                 type: string
             type: object
             x-kubernetes-validations:
-            - message: jobUID cannot change once it is set
-              rule: '!has(oldSelf.jobUID) || (has(self.jobUID) && self.jobUID == oldSelf.jobUID)'
+            - message: jobUID cannot change once it is set, unless that Job has changed nothing
+              rule: '!has(oldSelf.jobUID) || (has(self.jobUID) ? self.jobUID == oldSelf.jobUID : has(self.retry) && has(self.retry.jobUID) && self.retry.jobUID == oldSelf.jobUID)'
             - message: the phase cannot change after the restore is Completed or Failed
               rule: '!(oldSelf.phase in [''Completed'', ''Failed'']) || self.phase == oldSelf.phase'
         required:
@@ -344,6 +410,8 @@ spec:
         x-kubernetes-validations:
         - message: metadata.name must have at most 63 characters
           rule: size(self.metadata.name) <= 63
+        - message: 'a ConsulRestore can only be changed while it is Pending: wait for the running attempt, or create a new one'
+          rule: self.spec == oldSelf.spec || !has(oldSelf.status) || oldSelf.status.phase == 'Pending'
     served: true
     storage: true
     subresources:

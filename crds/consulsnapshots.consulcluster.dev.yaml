@@ -177,6 +177,30 @@ spec:
                 x-kubernetes-validations:
                 - message: a destination must be either pvc or s3
                   rule: has(self.pvc) != has(self.s3)
+              encryption:
+                description: Who can read the snapshot. Without it the snapshot fails, unless the operator takes it for a schedule.
+                nullable: true
+                properties:
+                  disabled:
+                    description: |-
+                      Store plain snapshots. Whoever can read the destination can then read every token, value and
+                      private key of the cluster.
+                    type: boolean
+                  recipients:
+                    description: |-
+                      Public keys, as `kubectl consulcluster keygen` prints them: 1 to 16. The private key of any of
+                      them decrypts the snapshot.
+                    items:
+                      maxLength: 2048
+                      pattern: ^age1[0-9a-z]+$
+                      type: string
+                    maxItems: 16
+                    minItems: 1
+                    type: array
+                type: object
+                x-kubernetes-validations:
+                - message: 'encryption needs either recipients or disabled: true'
+                  rule: has(self.recipients) != (has(self.disabled) && self.disabled)
               resources:
                 description: CPU and memory of the pod that takes the snapshot. It holds the whole snapshot in memory.
                 nullable: true

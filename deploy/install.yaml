@@ -3597,7 +3597,7 @@ spec:
                 properties:
                   destination:
                     description: |-
-                      Storage that contains `file`. Omit it only for `operator local`, where `file` is a local
+                      Storage that contains the snapshot. Omit it only for `operator local`, where `file` is a local
                       path.
                     nullable: true
                     properties:
@@ -3726,8 +3726,18 @@ spec:
                     - message: a destination must be either pvc or s3
                       rule: has(self.pvc) != has(self.s3)
                   file:
-                    description: File name, or last part of the S3 key.
+                    description: |-
+                      File name, or last part of the S3 key. Default: the newest snapshot in `destination`, which must
+                      hold the snapshots of only one cluster.
                     maxLength: 1024
+                    minLength: 1
+                    nullable: true
+                    type: string
+                  privateKeySecret:
+                    description: |-
+                      Secret with the private key of an encrypted snapshot, under `private-key`. Only the pod that
+                      restores the snapshot reads it, not the operator.
+                    maxLength: 253
                     minLength: 1
                     nullable: true
                     type: string
@@ -3739,8 +3749,8 @@ spec:
                     type: string
                 type: object
                 x-kubernetes-validations:
-                - message: set either a snapshot, or a file and its destination
-                  rule: 'has(self.snapshot) ? !has(self.destination) && !has(self.file) : has(self.file)'
+                - message: set either a snapshot, or a destination with an optional file
+                  rule: 'has(self.snapshot) ? !has(self.destination) && !has(self.file) : has(self.destination) || has(self.file)'
               serverPods:
                 description: |-
                   Settings that apply only to the servers. A change restarts them one at a time, unless it
@@ -5286,6 +5296,12 @@ spec:
     - jsonPath: .status.phase
       name: Phase
       type: string
+    - jsonPath: .status.file
+      name: File
+      type: string
+    - jsonPath: .status.snapshotTime
+      name: Taken
+      type: date
     - jsonPath: .status.index
       name: Index
       type: integer
@@ -5299,7 +5315,7 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: 'Replaces the whole state of a running ConsulCluster with a snapshot: all current keys, services and sessions are lost. Runs at most once.'
+        description: 'Replaces the whole state of a running ConsulCluster with a snapshot: all current keys, services and sessions are lost. Changes the cluster at most once.'
         properties:
           spec:
             description: Replaces the state of a running cluster with a snapshot, once.
@@ -5347,11 +5363,11 @@ spec:
                     type: object
                 type: object
               source:
-                description: The snapshot to restore.
+                description: The snapshot to restore. It can be corrected while the phase is `Pending`.
                 properties:
                   destination:
                     description: |-
-                      Storage that contains `file`. Omit it only for `operator local`, where `file` is a local
+                      Storage that contains the snapshot. Omit it only for `operator local`, where `file` is a local
                       path.
                     nullable: true
                     properties:
@@ -5480,8 +5496,18 @@ spec:
                     - message: a destination must be either pvc or s3
                       rule: has(self.pvc) != has(self.s3)
                   file:
-                    description: File name, or last part of the S3 key.
+                    description: |-
+                      File name, or last part of the S3 key. Default: the newest snapshot in `destination`, which must
+                      hold the snapshots of only one cluster.
                     maxLength: 1024
+                    minLength: 1
+                    nullable: true
+                    type: string
+                  privateKeySecret:
+                    description: |-
+                      Secret with the private key of an encrypted snapshot, under `private-key`. Only the pod that
+                      restores the snapshot reads it, not the operator.
+                    maxLength: 253
                     minLength: 1
                     nullable: true
                     type: string
@@ -5493,11 +5519,13 @@ spec:
                     type: string
                 type: object
                 x-kubernetes-validations:
-                - message: set either a snapshot, or a file and its destination
-                  rule: 'has(self.snapshot) ? !has(self.destination) && !has(self.file) : has(self.file)'
+                - message: set either a snapshot, or a destination with an optional file
+                  rule: 'has(self.snapshot) ? !has(self.destination) && !has(self.file) : has(self.destination) || has(self.file)'
               timeLimitSeconds:
                 default: 3600
-                description: 'Time limit in seconds: 60 to 86400. Default: 3600.'
+                description: |-
+                  Time limit in seconds of an attempt: 60 to 86400. Default: 3600. Attempts that changed nothing are
+                  repeated for this long, or without a limit while the cluster waits for `restoreFrom`.
                 format: int64
                 maximum: 86400.0
                 minimum: 60.0
@@ -5507,8 +5535,8 @@ spec:
             - source
             type: object
             x-kubernetes-validations:
-            - message: 'a ConsulRestore cannot be changed: create a new one'
-              rule: self == oldSelf
+            - message: 'the cluster of a ConsulRestore cannot be changed: create a new one'
+              rule: self.cluster == oldSelf.cluster
           status:
             default:
               phase: Pending
@@ -5558,13 +5586,20 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              file:
+                description: File name of the snapshot, or last part of the S3 key.
+                maxLength: 1024
+                nullable: true
+                type: string
               index:
                 description: Raft index of the snapshot.
                 format: int64
                 nullable: true
                 type: integer
               jobUID:
-                description: UID of the only Job that may run the restore. Written once, before the Job may start.
+                description: |-
+                  UID of the only Job that may run the restore. Written before the Job may start, and removed only
+                  if the Job reports that it changed nothing.
                 maxLength: 64
                 nullable: true
                 type: string
@@ -5592,6 +5627,47 @@ spec:
                 - Completed
                 - Failed
                 type: string
+              retry:
+                description: The attempts that failed without changing the cluster.
+                nullable: true
+                properties:
+                  error:
+                    description: Error of the last attempt.
+                    maxLength: 32768
+                    type: string
+                  failures:
+                    description: Number of attempts.
+                    format: int32
+                    type: integer
+                  generation:
+                    description: Generation of the spec that the attempts were made for.
+                    format: int64
+                    type: integer
+                  jobUID:
+                    description: UID of the last Job that reported that it changed nothing.
+                    maxLength: 64
+                    nullable: true
+                    type: string
+                  nextTime:
+                    description: Earliest time of the next attempt.
+                    format: date-time
+                    type: string
+                  since:
+                    description: Time when the first attempt failed.
+                    format: date-time
+                    type: string
+                required:
+                - error
+                - failures
+                - generation
+                - nextTime
+                - since
+                type: object
+              snapshotTime:
+                description: Time when the snapshot was taken.
+                format: date-time
+                nullable: true
+                type: string
               startTime:
                 description: Time when the restore entered the phase `Running`.
                 format: date-time
@@ -5599,8 +5675,8 @@ spec:
                 type: string
             type: object
             x-kubernetes-validations:
-            - message: jobUID cannot change once it is set
-              rule: '!has(oldSelf.jobUID) || (has(self.jobUID) && self.jobUID == oldSelf.jobUID)'
+            - message: jobUID cannot change once it is set, unless that Job has changed nothing
+              rule: '!has(oldSelf.jobUID) || (has(self.jobUID) ? self.jobUID == oldSelf.jobUID : has(self.retry) && has(self.retry.jobUID) && self.retry.jobUID == oldSelf.jobUID)'
             - message: the phase cannot change after the restore is Completed or Failed
               rule: '!(oldSelf.phase in [''Completed'', ''Failed'']) || self.phase == oldSelf.phase'
         required:
@@ -5610,6 +5686,8 @@ spec:
         x-kubernetes-validations:
         - message: metadata.name must have at most 63 characters
           rule: size(self.metadata.name) <= 63
+        - message: 'a ConsulRestore can only be changed while it is Pending: wait for the running attempt, or create a new one'
+          rule: self.spec == oldSelf.spec || !has(oldSelf.status) || oldSelf.status.phase == 'Pending'
     served: true
     storage: true
     subresources:
@@ -5793,6 +5871,30 @@ spec:
                 x-kubernetes-validations:
                 - message: a destination must be either pvc or s3
                   rule: has(self.pvc) != has(self.s3)
+              encryption:
+                description: Who can read the snapshot. Without it the snapshot fails, unless the operator takes it for a schedule.
+                nullable: true
+                properties:
+                  disabled:
+                    description: |-
+                      Store plain snapshots. Whoever can read the destination can then read every token, value and
+                      private key of the cluster.
+                    type: boolean
+                  recipients:
+                    description: |-
+                      Public keys, as `kubectl consulcluster keygen` prints them: 1 to 16. The private key of any of
+                      them decrypts the snapshot.
+                    items:
+                      maxLength: 2048
+                      pattern: ^age1[0-9a-z]+$
+                      type: string
+                    maxItems: 16
+                    minItems: 1
+                    type: array
+                type: object
+                x-kubernetes-validations:
+                - message: 'encryption needs either recipients or disabled: true'
+                  rule: has(self.recipients) != (has(self.disabled) && self.disabled)
               resources:
                 description: CPU and memory of the pod that takes the snapshot. It holds the whole snapshot in memory.
                 nullable: true
@@ -6137,6 +6239,32 @@ spec:
                 x-kubernetes-validations:
                 - message: a destination must be either pvc or s3
                   rule: has(self.pvc) != has(self.s3)
+              encryption:
+                description: |-
+                  Who can read the snapshots. Required for a new resource. A stored schedule without it saves plain
+                  snapshots, and its condition `EncryptionChosen` is false.
+                nullable: true
+                properties:
+                  disabled:
+                    description: |-
+                      Store plain snapshots. Whoever can read the destination can then read every token, value and
+                      private key of the cluster.
+                    type: boolean
+                  recipients:
+                    description: |-
+                      Public keys, as `kubectl consulcluster keygen` prints them: 1 to 16. The private key of any of
+                      them decrypts the snapshot.
+                    items:
+                      maxLength: 2048
+                      pattern: ^age1[0-9a-z]+$
+                      type: string
+                    maxItems: 16
+                    minItems: 1
+                    type: array
+                type: object
+                x-kubernetes-validations:
+                - message: 'encryption needs either recipients or disabled: true'
+                  rule: has(self.recipients) != (has(self.disabled) && self.disabled)
               resources:
                 description: CPU and memory of the pods that take the snapshots.
                 nullable: true
@@ -6187,6 +6315,14 @@ spec:
                     maximum: 168.0
                     minimum: 0.0
                     type: integer
+                  privateKeySecret:
+                    description: |-
+                      Secret with the private key of encrypted snapshots, under `private-key`. Only the pod of the test
+                      reads it, not the operator.
+                    maxLength: 253
+                    minLength: 1
+                    nullable: true
+                    type: string
                   resources:
                     description: 'CPU and memory of the temporary server. Default: `resources` of the cluster.'
                     nullable: true
@@ -6273,6 +6409,9 @@ spec:
             - destination
             - schedule
             type: object
+            x-kubernetes-validations:
+            - message: 'encryption cannot be removed: to store plain snapshots, set encryption.disabled to true'
+              rule: has(self.encryption) || !has(oldSelf.encryption)
           status:
             default:
               failures: 0
@@ -6287,7 +6426,7 @@ spec:
                 nullable: true
                 type: string
               conditions:
-                description: Conditions `Ready`, `Reconciling` and `Stalled`.
+                description: Conditions `Ready`, `Reconciling`, `Stalled` and `EncryptionChosen`.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -6410,6 +6549,8 @@ spec:
         x-kubernetes-validations:
         - message: metadata.name must have at most 40 characters, because snapshot names contain it
           rule: size(self.metadata.name) <= 40
+        - message: 'a snapshot holds every secret of the cluster: set spec.encryption.recipients to a public key from `kubectl consulcluster keygen FILE`, or set spec.encryption.disabled to true'
+          rule: has(self.status) || has(self.spec.encryption)
     served: true
     storage: true
     subresources:

@@ -2283,7 +2283,7 @@ spec:
                 properties:
                   destination:
                     description: |-
-                      Storage that contains `file`. Omit it only for `operator local`, where `file` is a local
+                      Storage that contains the snapshot. Omit it only for `operator local`, where `file` is a local
                       path.
                     nullable: true
                     properties:
@@ -2412,8 +2412,18 @@ spec:
                     - message: a destination must be either pvc or s3
                       rule: has(self.pvc) != has(self.s3)
                   file:
-                    description: File name, or last part of the S3 key.
+                    description: |-
+                      File name, or last part of the S3 key. Default: the newest snapshot in `destination`, which must
+                      hold the snapshots of only one cluster.
                     maxLength: 1024
+                    minLength: 1
+                    nullable: true
+                    type: string
+                  privateKeySecret:
+                    description: |-
+                      Secret with the private key of an encrypted snapshot, under `private-key`. Only the pod that
+                      restores the snapshot reads it, not the operator.
+                    maxLength: 253
                     minLength: 1
                     nullable: true
                     type: string
@@ -2425,8 +2435,8 @@ spec:
                     type: string
                 type: object
                 x-kubernetes-validations:
-                - message: set either a snapshot, or a file and its destination
-                  rule: 'has(self.snapshot) ? !has(self.destination) && !has(self.file) : has(self.file)'
+                - message: set either a snapshot, or a destination with an optional file
+                  rule: 'has(self.snapshot) ? !has(self.destination) && !has(self.file) : has(self.destination) || has(self.file)'
               serverPods:
                 description: |-
                   Settings that apply only to the servers. A change restarts them one at a time, unless it

@@ -176,6 +176,32 @@ spec:
                 x-kubernetes-validations:
                 - message: a destination must be either pvc or s3
                   rule: has(self.pvc) != has(self.s3)
+              encryption:
+                description: |-
+                  Who can read the snapshots. Required for a new resource. A stored schedule without it saves plain
+                  snapshots, and its condition `EncryptionChosen` is false.
+                nullable: true
+                properties:
+                  disabled:
+                    description: |-
+                      Store plain snapshots. Whoever can read the destination can then read every token, value and
+                      private key of the cluster.
+                    type: boolean
+                  recipients:
+                    description: |-
+                      Public keys, as `kubectl consulcluster keygen` prints them: 1 to 16. The private key of any of
+                      them decrypts the snapshot.
+                    items:
+                      maxLength: 2048
+                      pattern: ^age1[0-9a-z]+$
+                      type: string
+                    maxItems: 16
+                    minItems: 1
+                    type: array
+                type: object
+                x-kubernetes-validations:
+                - message: 'encryption needs either recipients or disabled: true'
+                  rule: has(self.recipients) != (has(self.disabled) && self.disabled)
               resources:
                 description: CPU and memory of the pods that take the snapshots.
                 nullable: true
@@ -226,6 +252,14 @@ spec:
                     maximum: 168.0
                     minimum: 0.0
                     type: integer
+                  privateKeySecret:
+                    description: |-
+                      Secret with the private key of encrypted snapshots, under `private-key`. Only the pod of the test
+                      reads it, not the operator.
+                    maxLength: 253
+                    minLength: 1
+                    nullable: true
+                    type: string
                   resources:
                     description: 'CPU and memory of the temporary server. Default: `resources` of the cluster.'
                     nullable: true
@@ -312,6 +346,9 @@ spec:
             - destination
             - schedule
             type: object
+            x-kubernetes-validations:
+            - message: 'encryption cannot be removed: to store plain snapshots, set encryption.disabled to true'
+              rule: has(self.encryption) || !has(oldSelf.encryption)
           status:
             default:
               failures: 0
@@ -326,7 +363,7 @@ spec:
                 nullable: true
                 type: string
               conditions:
-                description: Conditions `Ready`, `Reconciling` and `Stalled`.
+                description: Conditions `Ready`, `Reconciling`, `Stalled` and `EncryptionChosen`.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -449,6 +486,8 @@ spec:
         x-kubernetes-validations:
         - message: metadata.name must have at most 40 characters, because snapshot names contain it
           rule: size(self.metadata.name) <= 40
+        - message: 'a snapshot holds every secret of the cluster: set spec.encryption.recipients to a public key from `kubectl consulcluster keygen FILE`, or set spec.encryption.disabled to true'
+          rule: has(self.status) || has(self.spec.encryption)
     served: true
     storage: true
     subresources:

@@ -236,6 +236,13 @@ groups:
         annotations:
           summary: 'The last verified snapshot of {{ $labels.namespace }}/{{ $labels.cluster }} is {{ $value | humanizeDuration }} old'
           description: Silence this alert for schedules that run less than daily.
+      - alert: ConsulBackupEncryptionNotChosen
+        expr: operator_backup_encryption_chosen == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The snapshots of {{ $labels.namespace }}/{{ $labels.schedule }} hold every secret of the cluster in plain form'
+          description: In the ConsulSnapshotSchedule, set `spec.encryption.recipients` to a key from `kubectl consulcluster keygen`, or set `spec.encryption.disabled`.
       - alert: ConsulRestoreTestFailed
         expr: operator_backup_restore_test_failures > 0
         for: 5m

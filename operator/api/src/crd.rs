@@ -68,7 +68,7 @@ pub use snapshot::{
     ConsulSnapshotScheduleSpec, ConsulSnapshotScheduleStatus, ConsulSnapshotSpec,
     ConsulSnapshotStatus, Destination, ENCRYPTION_REMEDY, Encryption, JobPhase, PRIVATE_KEY,
     PvcDestination, RestoreRetry, RestoreSource, RestoreTest, RestoreTestStatus, S3Destination,
-    ServerSideEncryption, SnapshotRetention,
+    ServerSideEncryption, SnapshotRetention, encryption_required,
 };
 pub use spec::{
     Acl, CaBundle, Gossip, MoveAside, PauseBefore, PodMetadata, PullPolicy, Recovery, Retain,

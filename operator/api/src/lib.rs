@@ -11,6 +11,7 @@ pub mod watch;
 pub mod agent {
     pub use agent_client::{Address, api};
     pub use agent_consul_snapshot::{SERVER_MEMORY_VARIABLE, lack_of_memory};
+    pub use agent_encryption::Recipients;
     pub use agent_io::{Random, SeededRandom, text_file};
 
     /// Certificates.

@@ -29,6 +29,19 @@ pub struct Report {
     pub not_deleted: Vec<NotDeleted>,
     /// Number of objects of Consul that were not restored.
     pub left_out: u64,
+    /// Name of the file that was restored.
+    pub file: Option<String>,
+    /// Time when the restored snapshot was taken.
+    pub taken: Option<Time>,
+}
+
+/// Report of a restore that has failed.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct RestoreFailure {
+    /// Whether it failed before the cluster can have changed.
+    unchanged: bool,
+    error: String,
 }
 
 /// An expired snapshot that could not be deleted.
@@ -80,6 +93,8 @@ pub enum JobStatus {
         uid: String,
         /// The error.
         why: String,
+        /// Whether every pod has reported that it left the cluster unchanged.
+        is_unchanged: bool,
     },
 }
 
@@ -106,9 +121,14 @@ pub fn read(job: Option<&Job>, pods: &[Pod], job_owner: &str) -> JobStatus {
     if !owners.any(|owner| owner.uid == job_owner) {
         return JobStatus::Foreign;
     }
+    read_own(job, pods)
+}
 
+/// Reads the state of a Job that is known to be the caller's.
+pub fn read_own(job: &Job, pods: &[Pod]) -> JobStatus {
     let uid = job.metadata.uid.clone().unwrap_or_default();
     let pods = pods_of(job, pods);
+    let is_unchanged = !pods.is_empty() && pods.iter().all(|pod| reports_no_change(pod));
     // An injected sidecar may fail, or keep the pod running. So the Job counts as successful once the agent container has
     // succeeded.
     let beside_sidecar = |pod: &&Pod| sidecars(pod).next().is_some() && has_succeeded(pod);
@@ -132,7 +152,11 @@ pub fn read(job: Option<&Job>, pods: &[Pod], job_owner: &str) -> JobStatus {
             ),
             None => platform,
         };
-        return JobStatus::Failed { uid, why };
+        return JobStatus::Failed {
+            uid,
+            why,
+            is_unchanged,
+        };
     }
 
     // While a sidecar runs, Kubernetes would not notice the agent's failure until the Job's time limit, so report the failure
@@ -145,7 +169,11 @@ pub fn read(job: Option<&Job>, pods: &[Pod], job_owner: &str) -> JobStatus {
     {
         let ended = || format!("the agent exited with code {}", end.exit_code);
         let why = failure(pod).unwrap_or_else(ended);
-        return JobStatus::Failed { uid, why };
+        return JobStatus::Failed {
+            uid,
+            why,
+            is_unchanged,
+        };
     }
 
     if spec.and_then(|spec| spec.suspend) == Some(true) {
@@ -275,6 +303,11 @@ fn termination_message(pod: &Pod) -> Option<&str> {
     Some(summary.trim()).filter(|summary| !summary.is_empty())
 }
 
+fn reports_no_change(pod: &Pod) -> bool {
+    let report = termination_message(pod).and_then(|said| serde_json::from_str(said).ok());
+    report.is_some_and(|report: RestoreFailure| report.unchanged)
+}
+
 /// Why a pod failed: the error in its report, or the last line of its log.
 fn failure(pod: &Pod) -> Option<String> {
     let end = terminated(pod)?;
@@ -282,6 +315,9 @@ fn failure(pod: &Pod) -> Option<String> {
         let text = "the Job's pod was OOMKilled: raise its memory limit";
         return (end.reason.as_deref() == Some("OOMKilled")).then(|| text.to_owned());
     };
+    if let Ok(report) = serde_json::from_str::<RestoreFailure>(said) {
+        return Some(report.error);
+    }
     let Ok(progress) = serde_json::from_str::<Progress>(said) else {
         return Some(last_line(said));
     };

@@ -29,7 +29,7 @@ pub const SCHEDULE: &str = "consulcluster.dev/schedule";
 pub const SCHEDULE_UID: &str = "consulcluster.dev/schedule-uid";
 /// Annotation: scheduled time of a snapshot.
 pub(crate) const SCHEDULED_FOR: &str = "consulcluster.dev/scheduled-for";
-/// Label of Jobs and their pods: `snapshot`, `restore` or `restore-test`.
+/// Label of Jobs and their pods: `snapshot`, `restore`, `restore-test` or `list`.
 pub const JOB: &str = "consulcluster.dev/job";
 
 /// Whether a condition of the cluster is `True`.
@@ -41,8 +41,7 @@ fn is(cluster: &ConsulCluster, name: &str) -> bool {
 /// Reason and message if the cluster cannot serve requests now.
 pub fn not_serving(name: &str, cluster: Option<&ConsulCluster>) -> Option<(&'static str, String)> {
     let Some(cluster) = cluster else {
-        let text = format!("there is no ConsulCluster \"{name}\" in this namespace");
-        return Some(("ClusterNotFound", text));
+        return Some(("ClusterNotFound", not_found(name)));
     };
     if hibernates(cluster) {
         return Some(("ClusterHibernated", hibernated(name)));
@@ -67,13 +66,12 @@ pub fn awaiting_cluster(cluster: Option<&ConsulCluster>) -> Readiness {
     }
 }
 
-/// The cluster and the image for the Job of a snapshot or restore, or why it cannot be started now.
+/// The cluster for the Job of a snapshot or restore, or why the Job cannot be started now.
 fn ready_for_jobs<'a>(
     name: &str,
     cluster: Option<&'a ConsulCluster>,
     foreign_service: Option<&Problem>,
-    image: Option<&'a str>,
-) -> Result<(&'a ConsulCluster, &'a str), Summary> {
+) -> Result<&'a ConsulCluster, Summary> {
     if let Some((reason, why)) = not_serving(name, cluster) {
         return Err(Summary {
             readiness: awaiting_cluster(cluster),
@@ -84,10 +82,11 @@ fn ready_for_jobs<'a>(
     if let Some(problem) = foreign_service {
         return Err(blocked("ServiceForeign", problem.to_string()));
     }
-    cluster.zip(image).ok_or_else(|| {
-        let text = format!("spec.image of the cluster \"{name}\" is missing, and the operator was started without --agent-image");
-        blocked("NoImage", text)
-    })
+    cluster.ok_or_else(|| blocked("ClusterNotFound", not_found(name)))
+}
+
+fn not_found(cluster: &str) -> String {
+    format!("there is no ConsulCluster \"{cluster}\" in this namespace")
 }
 
 /// The summary to report if a Job with the needed name exists but has another owner.
@@ -147,6 +146,31 @@ fn blocked(reason: &'static str, message: impl Into<String>) -> Summary {
     Summary {
         readiness: Readiness::Blocked,
         ..pending(reason, message)
+    }
+}
+
+/// Pending, and stalled at once.
+fn stalled(reason: &'static str, message: impl Into<String>) -> Summary {
+    Summary {
+        readiness: Readiness::Stalled,
+        ..pending(reason, message)
+    }
+}
+
+impl From<job::NoImage> for Summary {
+    fn from(error: job::NoImage) -> Self {
+        blocked("NoImage", error.to_string())
+    }
+}
+
+/// Duration in the largest unit that is still precise enough.
+pub fn age(from: Timestamp, to: Timestamp) -> String {
+    let seconds = to.duration_since(from).as_secs().abs();
+    match seconds {
+        0..120 => format!("{seconds}s"),
+        120..7200 => format!("{}m", seconds / 60),
+        7200..172_800 => format!("{}h", seconds / 3600),
+        _ => format!("{}d", seconds / 86_400),
     }
 }
 

@@ -5,12 +5,12 @@ use operator_api::crd::{Destination, PvcDestination, S3Destination, ServerSideEn
 /// Mount path of the volume in the Job's pod.
 pub const MOUNT: &str = "/backup";
 
-/// A file in a destination.
+/// A file in a destination, or the whole destination.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Location {
     /// The volume or bucket.
     pub destination: Destination,
-    /// Name of the file.
+    /// Name of the file. Empty for the whole destination.
     pub file: String,
 }
 
@@ -20,21 +20,27 @@ fn joined(parts: &[&str]) -> String {
 }
 
 impl Location {
+    /// Whether this is the whole destination.
+    pub fn is_whole(&self) -> bool {
+        self.file.is_empty()
+    }
+
     /// Location for users: `pvc://CLAIM/PATH/FILE` or `s3://BUCKET/PREFIX/FILE`.
     pub fn location(&self) -> String {
+        let file = &self.file;
         match (&self.destination.pvc, &self.destination.s3) {
             (Some(PvcDestination { claim_name, path }), _) => {
-                format!("pvc://{}", joined(&[claim_name, path, &self.file]))
+                format!("pvc://{}/{file}", joined(&[claim_name, path]))
             }
-            (None, Some(s3)) => format!("s3://{}", joined(&[&s3.bucket, &s3.prefix, &self.file])),
-            (None, None) => self.file.clone(),
+            (None, Some(s3)) => format!("s3://{}/{file}", joined(&[&s3.bucket, &s3.prefix])),
+            (None, None) => file.clone(),
         }
     }
 
-    /// Argument for the agent in the Job's pod.
+    /// Argument for the agent in the Job's pod. That of a whole destination ends in `/`.
     pub fn argument(&self) -> String {
         match &self.destination.pvc {
-            Some(claim) => joined(&[MOUNT, &claim.path, &self.file]),
+            Some(claim) => format!("{}/{}", joined(&[MOUNT, &claim.path]), self.file),
             None => self.location(),
         }
     }
@@ -68,7 +74,7 @@ pub fn flags(destination: &Destination) -> Vec<String> {
     flags
 }
 
-/// Encryption flags of `snapshot save`. A restore needs none, because S3 decrypts automatically.
+/// Flags of `snapshot save` for server-side encryption. A restore needs none, because S3 decrypts automatically.
 pub(crate) fn encryption_flags(s3: &S3Destination) -> impl Iterator<Item = String> {
     let algorithm = s3.server_side_encryption.map(|algorithm| match algorithm {
         ServerSideEncryption::Aes256 => "-aws-s3-server-side-encryption".to_owned(),

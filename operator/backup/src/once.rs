@@ -7,6 +7,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::json;
 
 use super::job::short;
+use super::snapshot::extension;
 use operator_api::crd::{ConsulRestore, ConsulSnapshot, ConsulSnapshotStatus};
 
 /// Annotation of a finished `ConsulSnapshot`: its status.
@@ -47,11 +48,8 @@ pub fn missing_result(snapshot: &ConsulSnapshot) -> Option<String> {
 pub fn recorded_result(snapshot: &ConsulSnapshot) -> Option<ConsulSnapshotStatus> {
     let text = annotation(&snapshot.metadata, RESULT)?;
     let status: ConsulSnapshotStatus = serde_json::from_str(text).ok()?;
-    let (name, uid) = status
-        .file
-        .as_deref()?
-        .strip_suffix(".snap")?
-        .rsplit_once('-')?;
+    let file = status.file.as_deref()?;
+    let (name, uid) = file.strip_suffix(extension(snapshot))?.rsplit_once('-')?;
     let is_own = Some(name) == snapshot.metadata.name.as_deref() && !uid.contains('/');
     (is_own && status.phase.is_final()).then_some(status)
 }
@@ -82,6 +80,13 @@ pub fn missing_entries(object: &ObjectMeta, all: &[String]) -> Option<String> {
     let own = entries([object]);
     let is_whole = newest.iter().all(|entry| own.contains(entry));
     (!is_whole).then(|| newest.join(" "))
+}
+
+/// The new value of [`RESTORES`] for an object that has this entry, without it. `None` if the object lacks the entry.
+pub fn without_entry(object: &ObjectMeta, entry: &str) -> Option<String> {
+    let mut own = entries([object]);
+    own.remove(own.iter().position(|other| other == entry)?);
+    Some(own.join(" "))
 }
 
 /// Why a restore needs the user's confirmation: it may have run before under another UID, or a newer restore, named by `later`,

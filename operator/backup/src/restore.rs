@@ -1,12 +1,15 @@
 //! Decides on the next action for a `ConsulRestore`. Pure.
 //!
-//! A restore runs at most once. Its Job is created suspended. The Job's UID is then written to a status field that the API server
-//! keeps immutable, and only after that is the Job started. No other Job is ever started, whatever fails in between: if the
-//! recorded Job is gone, the restore has failed. A recreated resource has no status, so the module `once` detects that case from
-//! annotations.
+//! A restore changes the cluster at most once. Its Job is created suspended. The Job's UID is then written to a status field that
+//! the API server keeps immutable, and only after that is the Job started. Another Job is only started if the recorded one has
+//! reported that it changed nothing: if it is gone, the restore has failed. A recreated resource has no status, so the module
+//! `once` detects that case from annotations.
 //!
 //! A Job can be delayed for a long time, for example by a quota. It must not run after its cluster was deleted or another restore
 //! has started, because it would then overwrite data that it was not meant for.
+
+mod retry;
+mod source;
 
 use std::time::Duration;
 
@@ -16,18 +19,23 @@ use k8s_openapi::jiff::Timestamp;
 use operator_api::agent::lack_of_memory;
 use operator_plan::pods::Manifest;
 
-use super::job::{self, JobOwner, JobRequest, Recipient};
-use super::job_status::{JobStatus, POD_PROBLEM};
+use super::job::{self, JobOwner, JobRequest, PodRequest, Task};
+use super::job_status::{JobStatus, POD_PROBLEM, Report};
 use super::location::Location;
 use super::{
-    Summary, blocked, conditions, foreign_job, once, pending, ready_for_jobs, snapshot, summary,
+    Summary, age, blocked, conditions, foreign_job, initial_restore, once, pending, ready_for_jobs,
+    schedule, stalled, summary,
 };
 use operator_api::crd::{
-    ConsulCluster, ConsulRestore, ConsulRestoreStatus, ConsulSnapshot, JobPhase, Phase,
-    RestoreSource,
+    ConsulCluster, ConsulRestore, ConsulRestoreStatus, ConsulSnapshot, Destination, JobPhase, Phase,
 };
+use operator_api::k8s::annotate;
 use operator_api::readiness::Readiness;
 use operator_plan::problem::Problem;
+pub(crate) use source::{newest_at_creation, reading_newest};
+
+/// Annotation of the Job: generation of the spec that it was created for.
+pub const GENERATION: &str = "consulcluster.dev/generation";
 
 /// Delay while waiting.
 const AGAIN: Duration = Duration::from_secs(5);
@@ -37,6 +45,7 @@ const SOON: Duration = Duration::from_millis(100);
 const TOKEN_CHECK: Duration = Duration::from_secs(1);
 
 const NOT_ENOUGH_MEMORY: &str = "NotEnoughMemory";
+const NOT_OWED: &str = "the cluster no longer owes this restore";
 
 /// Input of the decision.
 pub struct Input<'a> {
@@ -46,22 +55,52 @@ pub struct Input<'a> {
     pub cluster: Option<&'a ConsulCluster>,
     /// Set if the Service with the cluster's name has another owner.
     pub foreign_service: Option<Problem>,
-    /// The ConsulSnapshot in its source, if it exists.
-    pub snapshot: Option<&'a ConsulSnapshot>,
+    /// All snapshots of the namespace, if no Job is recorded.
+    pub snapshots: &'a [ConsulSnapshot],
+    /// Kind and name of a claim or ServiceAccount that the [`destination`] names, and that does not exist.
+    pub missing: Option<(&'static str, String)>,
     /// The restores that were started on the cluster's data.
     pub started: &'a [String],
     /// All restores of the namespace.
     pub others: &'a [ConsulRestore],
     /// State of its Job.
     pub job: JobStatus,
+    /// The Job's annotation [`GENERATION`].
+    pub job_generation: Option<i64>,
     /// Whether the Job has succeeded, and a former management token from the snapshot may still work.
     pub has_former_tokens: bool,
-    /// Agent image.
-    pub image: Option<&'a str>,
+    /// The operator's `--agent-image`.
+    pub default_image: Option<&'a str>,
     /// Why the API server has just refused to create the Job.
     pub refusal: Option<String>,
     /// Current time.
     pub now: Timestamp,
+}
+
+impl Input<'_> {
+    /// UID of the cluster that created this restore for its `restoreFrom`.
+    fn owner_uid(&self) -> Option<&String> {
+        let mut owners = self.restore.metadata.owner_references.iter().flatten();
+        Some(
+            &owners
+                .find(|owner| owner.kind == "ConsulCluster" && owner.controller == Some(true))?
+                .uid,
+        )
+    }
+
+    /// Whether the cluster created this restore, and still waits for it.
+    fn is_owed(&self) -> bool {
+        self.owner_uid()
+            .zip(self.cluster)
+            .is_some_and(|(uid, cluster)| {
+                cluster.metadata.uid.as_ref() == Some(uid) && initial_restore::is_open(cluster)
+            })
+    }
+
+    /// Whether the cluster created this restore, and may now hold other data.
+    fn is_withdrawn(&self) -> bool {
+        self.owner_uid().is_some() && !self.is_owed()
+    }
 }
 
 /// Action on the Job.
@@ -94,41 +133,18 @@ pub struct Decision {
     pub again: Option<Duration>,
 }
 
-/// Location of the snapshot, with its SHA-256 checksum if known.
-fn source(
-    wanted: &RestoreSource,
-    found: Option<&ConsulSnapshot>,
-) -> Result<(Location, Option<String>), Summary> {
-    let invalid = |why: String| Err(summary(JobPhase::Failed, "InvalidSource", why));
-    if let Some(name) = &wanted.snapshot {
-        let Some(found) = found else {
-            let text = format!("there is no ConsulSnapshot \"{name}\" in this namespace");
-            return Err(blocked("SnapshotNotFound", text));
-        };
-        let status = found.status.clone().unwrap_or_default();
-        return match status.phase {
-            JobPhase::Completed => Ok((snapshot::location(found), status.sha256)),
-            JobPhase::Failed => invalid(format!("the ConsulSnapshot \"{name}\" failed")),
-            _ => {
-                let text = format!("the ConsulSnapshot \"{name}\" is not complete yet");
-                Err(pending("SnapshotNotComplete", text))
-            }
-        };
-    }
-    match (&wanted.destination, &wanted.file) {
-        (Some(destination), Some(file)) if !file.split('/').any(|part| part == "..") => {
-            let location = Location {
-                destination: destination.clone(),
-                file: file.trim_start_matches('/').to_owned(),
-            };
-            Ok((location, None))
-        }
-        (Some(_), Some(file)) => invalid(format!("\"{file}\" must not contain '..'")),
-        _ => invalid(
-            "the source needs a snapshot, or a file and its destination; local files are only for `operator local`"
-                .to_owned(),
-        ),
-    }
+/// The destination that a restore reads, if it is known.
+pub fn destination<'a>(
+    restore: &'a ConsulRestore,
+    snapshots: &'a [ConsulSnapshot],
+) -> Option<&'a Destination> {
+    let source = &restore.spec.source;
+    let named = snapshots
+        .iter()
+        .find(|found| Some(schedule::name(found)) == source.snapshot.as_deref());
+    named
+        .map(|named| &named.spec.destination)
+        .or(source.destination.as_ref())
 }
 
 /// Owner of the Job.
@@ -152,15 +168,29 @@ pub fn decide(input: &Input<'_>) -> Decision {
         };
     }
 
-    let (summary, action, again) = match status.job_uid.clone() {
+    let (mut summary, action, again) = match status.job_uid.clone() {
         None => before_recorded(input, &mut status),
         Some(uid) => after_recorded(input, &mut status, uid),
     };
 
-    let generation = input.restore.metadata.generation;
     if summary.phase.is_final() {
         status.completion_time = Some(Time(input.now));
+        status.retry = None;
     }
+    // Stay stalled during a further attempt, so that the condition does not flap.
+    if let Some(retry) = retry::current(input, &status)
+        && retry.failures > 0
+        && summary.readiness == Readiness::Waiting
+    {
+        summary.readiness = Readiness::Stalled;
+        // A pod's problem is read back from the conditions, so its message must not grow.
+        if summary.reason != POD_PROBLEM {
+            let earlier = format!("; the last attempt failed: {}", retry.error);
+            summary.message.push_str(&earlier);
+        }
+    }
+
+    let generation = input.restore.metadata.generation;
     status.observed_generation = generation;
     status.phase = summary.phase;
     status.message = Some(summary.message.clone());
@@ -177,58 +207,127 @@ fn before_recorded(
     input: &Input<'_>,
     status: &mut ConsulRestoreStatus,
 ) -> (Summary, JobAction, Duration) {
+    let wanted = create(input, status);
     let Some(uid) = input.job.uid() else {
-        return match create(input, status) {
-            Ok(action) => (pending("JobCreated", "created the Job"), action, SOON),
+        return match wanted {
+            Ok(job) => (
+                pending("JobCreated", "created the Job"),
+                JobAction::CreateSuspended(job),
+                SOON,
+            ),
             Err(summary) => (summary, JobAction::Nothing, AGAIN),
         };
     };
-    // Record this Job as the only one that may run the restore, even if a user has already started it manually.
-    status.job_uid = Some(uid);
-    status.start_time = Some(Time(input.now));
-    let summary = summary(JobPhase::Running, "Reserved", "starting the Job");
-    (summary, JobAction::Nothing, SOON)
+
+    let has_failed = status
+        .retry
+        .as_ref()
+        .is_some_and(|retry| retry.job_uid.as_ref() == Some(&uid));
+    let is_suspended = matches!(input.job, JobStatus::Suspended { .. });
+    let is_outdated = is_suspended && input.job_generation != input.restore.metadata.generation;
+    match wanted {
+        // A failed Job is kept for its logs until the next attempt.
+        Err(summary) if has_failed => (summary, JobAction::Nothing, AGAIN),
+        Err(summary) if is_suspended => (summary, JobAction::Cancel { uid }, AGAIN),
+        Ok(_) if has_failed || is_outdated => (
+            pending("JobReplaced", "replacing the Job"),
+            JobAction::Cancel { uid },
+            SOON,
+        ),
+        // Record this Job as the only one that may run the restore, even if a user has already started it manually.
+        _ => {
+            status.job_uid = Some(uid);
+            status.start_time = Some(Time(input.now));
+            let summary = summary(JobPhase::Running, "Reserved", "starting the Job");
+            (summary, JobAction::Nothing, SOON)
+        }
+    }
 }
 
-/// The action that creates the Job, or the reason why it cannot be created.
-fn create(input: &Input<'_>, status: &mut ConsulRestoreStatus) -> Result<JobAction, Summary> {
-    if input.job == JobStatus::Foreign {
-        return Err(foreign_job(&job_owner(input.restore)));
-    }
-    if let Some(why) = once::unconfirmed(input.restore, input.started, later_restore(input)) {
-        return Err(Summary {
-            readiness: Readiness::Stalled,
-            ..pending("ConfirmationNeeded", why)
-        });
-    }
+/// The Job, or the reason why none may start.
+fn create(
+    input: &Input<'_>,
+    status: &mut ConsulRestoreStatus,
+) -> Result<Box<Manifest<Job>>, Summary> {
+    check_permitted(input)?;
+    retry::check_due(input, status)?;
+
+    let source = source::find(input).map_err(|error| match error {
+        source::Error::Awaited(summary) => summary,
+        source::Error::Wrong(summary) => retry::note_obstacle(input, status, summary),
+    })?;
+    let taken = source
+        .snapshot
+        .and_then(|snapshot| snapshot.status.as_ref());
+    note_file(status, &source.location);
+    status.snapshot_time = taken.and_then(|taken| taken.start_time.clone());
 
     let spec = &input.restore.spec;
-    let (location, sha256) = source(&spec.source, input.snapshot)?;
-    let service = input.foreign_service.as_ref();
-    let (cluster, image) = ready_for_jobs(&spec.cluster, input.cluster, service, input.image)?;
-    if let Some(summary) = lacks_memory(input.snapshot, cluster, status) {
+    let cluster = ready_for_jobs(&spec.cluster, input.cluster, input.foreign_service.as_ref())?;
+    if !input.is_owed() {
+        source::check_still_newest(input)
+            .map_err(|newer| retry::note_obstacle(input, status, newer))?;
+    }
+    // The pod would never start, and so could not report that it changed nothing.
+    if let Some((kind, name)) = &input.missing {
+        let text = format!(
+            "there is no {kind} \"{name}\" in this namespace: create it, or correct the source"
+        );
+        return Err(retry::note_obstacle(
+            input,
+            status,
+            blocked("SourceNotFound", text),
+        ));
+    }
+    if let Some(summary) = lacks_memory(source.snapshot, cluster, status) {
         return Err(summary);
     }
     if let Some(why) = &input.refusal {
         return Err(blocked("JobRefused", why));
     }
 
-    status.location = Some(location.location());
-    let request = JobRequest {
-        job_owner: job_owner(input.restore),
-        cluster,
-        recipient: Recipient::Cluster,
-        image,
-        location: &location,
-        verb: "restore",
-        flags: Vec::from_iter(sha256.map(|sha256| format!("-sha256={sha256}"))),
+    let sha256 = taken.and_then(|taken| taken.sha256.as_ref());
+    let mut job = job::job(&JobRequest {
+        job_owner: Some(job_owner(input.restore)),
+        pod: PodRequest {
+            cluster,
+            task: Task::Restore {
+                key_secret: spec.source.private_key_secret.as_deref(),
+            },
+            default_image: input.default_image,
+            location: &source.location,
+            flags: Vec::from_iter(sha256.map(|sha256| format!("-sha256={sha256}"))),
+            resources: spec.resources.as_ref(),
+        },
         time_limit_seconds: spec.time_limit_seconds,
-        resources: spec.resources.as_ref(),
         // No retries, because a second pod would restore the snapshot a second time.
         retries: 0,
         suspended: true,
-    };
-    Ok(JobAction::CreateSuspended(job::job(&request)))
+    })?;
+    if let Some(generation) = input.restore.metadata.generation {
+        annotate(&mut job.typed.metadata, GENERATION, generation.to_string());
+    }
+    Ok(job)
+}
+
+/// Fails if this resource may not run a Job, whatever its source is.
+fn check_permitted(input: &Input<'_>) -> Result<(), Summary> {
+    if input.job == JobStatus::Foreign {
+        return Err(foreign_job(&job_owner(input.restore)));
+    }
+    if input.is_withdrawn() {
+        return Err(summary(JobPhase::Failed, "Superseded", NOT_OWED));
+    }
+    // A cluster that owes its restore has no data to lose, and creates the resource again after a failure.
+    match once::unconfirmed(input.restore, input.started, later_restore(input)) {
+        Some(why) if !input.is_owed() => Err(stalled("ConfirmationNeeded", why)),
+        _ => Ok(()),
+    }
+}
+
+fn note_file(status: &mut ConsulRestoreStatus, location: &Location) {
+    status.location = Some(location.location());
+    status.file = (!location.is_whole()).then(|| location.file.clone());
 }
 
 /// Why the servers would run out of memory. The size is only known for a ConsulSnapshot; for a file, the Job checks it.
@@ -281,6 +380,9 @@ fn superseded(input: &Input<'_>, started: Option<&Time>) -> Option<String> {
             input.restore.spec.cluster
         ));
     }
+    if input.is_withdrawn() {
+        return Some(NOT_OWED.to_owned());
+    }
     later_restore(input).map(|name| format!("the ConsulRestore \"{name}\" was started later"))
 }
 
@@ -310,20 +412,58 @@ fn after_recorded(
             None => summary(JobPhase::Running, "Running", "restoring the snapshot"),
         },
         JobStatus::Succeeded { report, .. } => {
-            status.index = report.as_ref().map(|report| report.index);
+            status.retry = None;
             let text = match report {
-                Some(report) if report.left_out > 0 => format!(
-                    "restored to index {}; {} Consul objects were skipped: `agent snapshot inspect` lists them",
-                    report.index, report.left_out
-                ),
-                Some(report) => format!("restored to index {}", report.index),
+                Some(report) => note_result(input, status, report),
                 None => "restored".to_owned(),
             };
             return (restored(input, text), JobAction::Nothing, TOKEN_CHECK);
         }
+        JobStatus::Failed {
+            why,
+            is_unchanged: true,
+            ..
+        } => retry::note_failure(input, status, uid, why),
         JobStatus::Failed { why, .. } => summary(JobPhase::Failed, "Failed", why),
     };
     (result, JobAction::Nothing, AGAIN)
+}
+
+/// Copies the report of a successful Job to the status, and returns the message.
+fn note_result(input: &Input<'_>, status: &mut ConsulRestoreStatus, report: &Report) -> String {
+    status.index = Some(report.index);
+    if let (Some(destination), Some(file), None) = (
+        &input.restore.spec.source.destination,
+        &report.file,
+        &status.file,
+    ) {
+        note_file(
+            status,
+            &Location {
+                destination: destination.clone(),
+                file: file.clone(),
+            },
+        );
+    }
+    if report.taken.is_some() {
+        status.snapshot_time.clone_from(&report.taken);
+    }
+
+    let mut text = format!(
+        "restored {}",
+        status.file.as_deref().unwrap_or("the snapshot")
+    );
+    if let (Some(taken), Some(started)) = (&status.snapshot_time, &status.start_time) {
+        text.push_str(&format!(", taken {} earlier,", age(taken.0, started.0)));
+    }
+    text.push_str(&format!(" to index {}", report.index));
+    if report.left_out > 0 {
+        text.push_str(&format!(
+            "; {} Consul objects were skipped: `agent snapshot inspect` lists them",
+            report.left_out
+        ));
+    }
+    text
 }
 
 /// The summary of a successful Job. The restore is complete once the cluster's controller has revoked the old tokens that the

@@ -10,13 +10,13 @@ use std::time::Duration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
-use super::job::{self, JobOwner, JobRequest, Recipient, SCHEDULE_KIND};
+use super::job::{self, JobOwner, JobRequest, PodRequest, SCHEDULE_KIND, Task};
 use super::job_status::JobStatus;
 use super::schedule::{self, in_order, name, phase};
 use super::snapshot::{self, JobAction};
-use super::{conditions, foreign_job, summary};
+use super::{foreign_job, not_found, summary};
 use operator_api::crd::{
-    ConsulCluster, ConsulSnapshot, ConsulSnapshotSchedule, JobPhase, RestoreTest,
+    ConsulCluster, ConsulSnapshot, ConsulSnapshotSchedule, Encryption, JobPhase, RestoreTest,
     RestoreTestStatus, condition,
 };
 use operator_api::k8s::annotate;
@@ -30,6 +30,8 @@ const RETRIES: i32 = 1;
 /// Requeue delay while a test is in progress. Polling is needed because test Jobs are not watched.
 const AGAIN: Duration = Duration::from_secs(5);
 
+const NO_PRIVATE_KEY: &str = "restore tests cannot read encrypted snapshots: set spec.restoreTest.privateKeySecret to a Secret that has the private key under private-key";
+
 /// Input of the decision.
 pub struct Input<'a> {
     /// The resource.
@@ -39,8 +41,8 @@ pub struct Input<'a> {
     /// The ConsulCluster that the schedule backs up; `None` if it does not exist. The test Job takes its pod settings from this
     /// cluster's spec.
     pub cluster: Option<&'a ConsulCluster>,
-    /// Agent image.
-    pub image: Option<&'a str>,
+    /// The operator's `--agent-image`.
+    pub default_image: Option<&'a str>,
     /// State of the Job.
     pub job: JobStatus,
     /// The snapshot that the Job names.
@@ -81,18 +83,39 @@ pub fn decide(input: &Input<'_>, decision: &mut schedule::Decision) -> JobAction
         decision.again = Some(decision.again.map_or(AGAIN, |again| again.min(AGAIN)));
     }
 
-    if status.failures > 0 && condition::is_true(&decision.status.conditions, condition::READY) {
+    let problem = if lacks_private_key(input, settings) {
+        Some(summary(
+            JobPhase::Failed,
+            "PrivateKeyMissing",
+            NO_PRIVATE_KEY,
+        ))
+    } else if status.failures > 0 {
         let why = status.message.as_deref().unwrap_or_default();
         let text = format!("the last restore test failed; {why}");
-        let summary = summary(JobPhase::Failed, "RestoreTestFailed", text);
-        let before = input.schedule.status.as_ref();
-        let before = before.map_or(&[][..], |before| &before.conditions);
-        let generation = input.schedule.metadata.generation;
-        decision.status.conditions = conditions(&summary, before, generation, input.now);
-        decision.status.message = Some(summary.message);
+        Some(summary(JobPhase::Failed, "RestoreTestFailed", text))
+    } else {
+        None
+    };
+    if let Some(problem) = problem
+        && condition::is_true(&decision.status.conditions, condition::READY)
+    {
+        schedule::report(input.schedule, &problem, &mut decision.status, input.now);
     }
     decision.status.restore_test = Some(status);
     action
+}
+
+/// Whether the next snapshot or the newest one is encrypted, and the tests have no key.
+fn lacks_private_key(input: &Input<'_>, settings: &RestoreTest) -> bool {
+    let encrypts = !Encryption::recipients(input.schedule.spec.encryption.as_ref()).is_empty();
+    let needs_key = encrypts || newest(input.made).is_some_and(snapshot::is_encrypted);
+    needs_key && settings.private_key_secret.is_none()
+}
+
+/// The newest verified snapshot.
+fn newest(made: &[ConsulSnapshot]) -> Option<&ConsulSnapshot> {
+    let mut latest_first = in_order(made).into_iter();
+    latest_first.find(|snapshot| phase(snapshot) == JobPhase::Completed)
 }
 
 fn delete(job: &JobStatus) -> JobAction {
@@ -105,8 +128,7 @@ fn advance(input: &Input<'_>, settings: &RestoreTest, status: &mut RestoreTestSt
     let is_recorded = status.phase.is_final() && status.snapshot == input.tested;
     let owner = job_owner(input.schedule);
     let job_name = job::name(&owner);
-    let mut latest_first = in_order(input.made).into_iter();
-    let newest = latest_first.find(|s| phase(s) == JobPhase::Completed);
+    let newest = newest(input.made);
     let is_outdated = newest.is_some_and(|newest| name(newest) != tested);
 
     let (next, message) = match &input.job {
@@ -173,34 +195,42 @@ fn start(
         status.message = Some(why);
         JobAction::Nothing
     };
+    if lacks_private_key(input, settings) {
+        return wait(NO_PRIVATE_KEY.to_owned());
+    }
     let Some(newest) = newest else {
         return wait("there is no verified snapshot".to_owned());
     };
     let Some(cluster) = input.cluster else {
-        let cluster = &spec.cluster;
-        return wait(format!(
-            "there is no ConsulCluster \"{cluster}\" in this namespace"
-        ));
-    };
-    let Some(image) = input.image else {
-        return wait("spec.image of the cluster is missing, and the operator was started without --agent-image".to_owned());
+        return wait(not_found(&spec.cluster));
     };
 
     let checksum = newest.status.as_ref().and_then(|s| s.sha256.as_ref());
-    let resources = settings.resources.as_ref();
-    let mut job = job::job(&JobRequest {
-        job_owner: job_owner(input.schedule),
-        cluster,
-        recipient: Recipient::TemporaryServer(resources.or(cluster.spec.resources.as_ref())),
-        image,
-        location: &snapshot::location(newest),
-        verb: "restore",
-        flags: Vec::from_iter(checksum.map(|sha256| format!("-sha256={sha256}"))),
+    let task = Task::Test {
+        key_secret: settings.private_key_secret.as_deref(),
+        server_resources: settings
+            .resources
+            .as_ref()
+            .or(cluster.spec.resources.as_ref()),
+    };
+    let job = job::job(&JobRequest {
+        job_owner: Some(job_owner(input.schedule)),
+        pod: PodRequest {
+            cluster,
+            task,
+            default_image: input.default_image,
+            location: &snapshot::location(newest),
+            flags: Vec::from_iter(checksum.map(|sha256| format!("-sha256={sha256}"))),
+            resources: spec.resources.as_ref(),
+        },
         time_limit_seconds: spec.time_limit_seconds,
-        resources: spec.resources.as_ref(),
         retries: RETRIES,
         suspended: false,
     });
+    let mut job = match job {
+        Ok(job) => job,
+        Err(error) => return wait(error.to_string()),
+    };
     annotate(&mut job.typed.metadata, SNAPSHOT, name(newest));
 
     status.phase = JobPhase::Running;

@@ -7,18 +7,19 @@ use std::time::Duration;
 use cronexpr::{Crontab, MakeTimestamp};
 use jiff::fmt::temporal::DateTimeParser;
 use jiff::tz::TimeZone;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
 use super::location::is_same_place;
 use super::snapshot::{self, ExpiredSnapshot};
 use super::{
     SCHEDULE, SCHEDULE_UID, SCHEDULED_FOR, Summary, blocked, conditions, hibernated,
-    initial_restore, restore_test, summary,
+    initial_restore, restore, restore_test, summary,
 };
 use operator_api::crd::{
     ConsulCluster, ConsulRestore, ConsulSnapshot, ConsulSnapshotSchedule,
-    ConsulSnapshotScheduleStatus, JobPhase, SnapshotRetention, condition,
+    ConsulSnapshotScheduleStatus, ENCRYPTION_REMEDY, Encryption, JobPhase, SnapshotRetention,
+    condition,
 };
 use operator_api::k8s::{annotate, set_label};
 use operator_api::names;
@@ -187,7 +188,7 @@ pub(super) fn phase(snapshot: &ConsulSnapshot) -> JobPhase {
         .unwrap_or_default()
 }
 
-fn completed_at(snapshot: &ConsulSnapshot) -> Option<Timestamp> {
+pub(super) fn completed_at(snapshot: &ConsulSnapshot) -> Option<Timestamp> {
     let status = snapshot.status.as_ref()?;
     status.completion_time.as_ref().map(|time| time.0)
 }
@@ -274,9 +275,12 @@ pub fn decide(input: &Input<'_>) -> Decision {
         }
     };
 
-    status.message = Some(summary.message.clone());
-    let generation = metadata.generation;
-    status.conditions = conditions(&summary, &status.conditions, generation, input.now);
+    // The snapshots are still created, so that their failures raise the alert.
+    let recipients = Encryption::recipients(spec.encryption.as_ref());
+    let summary = snapshot::check_recipients(recipients)
+        .err()
+        .unwrap_or(summary);
+    report(input.schedule, &summary, &mut status, input.now);
     let is_stalled = condition::is_true(&status.conditions, condition::STALLED);
     let awaits_deadline = summary.readiness == Readiness::Blocked && !is_stalled;
     if awaits_deadline || input.refusal.is_some() {
@@ -293,6 +297,52 @@ pub fn decide(input: &Input<'_>) -> Decision {
         status,
         again,
     }
+}
+
+/// Sets the message and the conditions of a status.
+pub(super) fn report(
+    schedule: &ConsulSnapshotSchedule,
+    summary: &Summary,
+    status: &mut ConsulSnapshotScheduleStatus,
+    now: Timestamp,
+) {
+    let before = schedule.status.as_ref();
+    let before = before.map_or(&[][..], |before| &before.conditions);
+    status.message = Some(summary.message.clone());
+    status.conditions = conditions(summary, before, schedule.metadata.generation, now);
+    status
+        .conditions
+        .extend(encryption_chosen(schedule, before, now));
+}
+
+/// The condition `EncryptionChosen`. It does not affect `Ready`, because plain backups are better than none.
+fn encryption_chosen(
+    schedule: &ConsulSnapshotSchedule,
+    before: &[Condition],
+    now: Timestamp,
+) -> Vec<Condition> {
+    let encryption = schedule.spec.encryption.as_ref();
+    let (reason, message) = match encryption {
+        Some(encryption) if encryption.disabled => {
+            ("Disabled", "snapshots are not encrypted".to_owned())
+        }
+        Some(_) => ("Encrypted", "snapshots are encrypted".to_owned()),
+        None => (
+            "NotChosen",
+            format!(
+                "snapshots hold every secret of the cluster in plain form: {ENCRYPTION_REMEDY}"
+            ),
+        ),
+    };
+    let holding = [(condition::ENCRYPTION_CHOSEN, encryption.is_some())];
+    condition::with_reason(
+        holding,
+        reason,
+        &message,
+        before,
+        schedule.metadata.generation,
+        now,
+    )
 }
 
 fn sentence(
@@ -367,9 +417,14 @@ pub fn protected<'a>(
         .iter()
         .find(|cluster| cluster.metadata.name.as_ref() == Some(&schedule.spec.cluster));
     let lacks_data = own.and_then(initial_restore::missing_source).is_some();
-    let sources: Vec<_> = restores
+    let unfinished = restores
         .iter()
-        .filter(|restore| !matches!(&restore.status, Some(status) if status.phase.is_final()))
+        .filter(|restore| !matches!(&restore.status, Some(status) if status.phase.is_final()));
+    let meant: Vec<_> = unfinished
+        .clone()
+        .filter_map(|restore| restore::newest_at_creation(restore, made))
+        .collect();
+    let sources: Vec<_> = unfinished
         .map(|restore| &restore.spec.source)
         .chain(clusters.iter().filter_map(initial_restore::missing_source))
         .collect();
@@ -394,6 +449,7 @@ pub fn protected<'a>(
         });
         if lacks_data
             || is_source
+            || meant.contains(&name(candidate))
             || is_last_of_earlier_cluster
             || last_restorable == Some(name(candidate))
         {

@@ -6,14 +6,19 @@ use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
-use super::job::{self, JobOwner, JobRequest, Recipient};
+use super::job::{self, JobOwner, JobRequest, PodRequest, Task};
 use super::job_status::{JobStatus, POD_PROBLEM};
 use super::location::Location;
 use super::{
     SCHEDULE, Summary, blocked, conditions, foreign_job, hibernates, initial_restore, once,
-    pending, ready_for_jobs, summary,
+    pending, ready_for_jobs, restore, summary,
 };
-use operator_api::crd::{ConsulCluster, ConsulSnapshot, ConsulSnapshotStatus, JobPhase};
+use operator_api::agent::Recipients;
+use operator_api::crd::{
+    ConsulCluster, ConsulRestore, ConsulSnapshot, ConsulSnapshotStatus, Encryption, JobPhase,
+    encryption_required,
+};
+use operator_api::names;
 use operator_plan::pods::Manifest;
 use operator_plan::problem::Problem;
 
@@ -32,8 +37,10 @@ pub struct Input<'a> {
     pub foreign_service: Option<Problem>,
     /// State of its Job.
     pub job: JobStatus,
-    /// Agent image. None if neither the cluster's spec nor the operator has one.
-    pub image: Option<&'a str>,
+    /// The operator's `--agent-image`.
+    pub default_image: Option<&'a str>,
+    /// All restores of the namespace, if the Job is still to be created.
+    pub restores: &'a [ConsulRestore],
     /// Snapshots of the same schedule to delete after this one is verified.
     pub expired: Vec<ExpiredSnapshot>,
     /// Why the API server has just refused to create the Job.
@@ -86,7 +93,33 @@ pub fn location(snapshot: &ConsulSnapshot) -> Location {
     let recorded = once::recorded_result(snapshot).and_then(|status| status.file);
     Location {
         destination: snapshot.spec.destination.clone(),
-        file: recorded.unwrap_or_else(|| format!("{name}-{}.snap", job::short(uid))),
+        file: recorded
+            .unwrap_or_else(|| format!("{name}-{}{}", job::short(uid), extension(snapshot))),
+    }
+}
+
+/// Whether the snapshot has recipients.
+pub(crate) fn is_encrypted(snapshot: &ConsulSnapshot) -> bool {
+    !Encryption::recipients(snapshot.spec.encryption.as_ref()).is_empty()
+}
+
+/// The end of the file's name.
+pub(crate) fn extension(snapshot: &ConsulSnapshot) -> &'static str {
+    if is_encrypted(snapshot) {
+        ".snap.age"
+    } else {
+        ".snap"
+    }
+}
+
+/// Fails if nothing can be encrypted to the recipients. The schema cannot check their checksums.
+pub(crate) fn check_recipients(recipients: &[String]) -> Result<(), Summary> {
+    match Recipients::parse(recipients) {
+        Err(error) if !recipients.is_empty() => {
+            let text = format!("spec.encryption.recipients: {error}");
+            Err(summary(JobPhase::Failed, "InvalidRecipient", text))
+        }
+        _ => Ok(()),
     }
 }
 
@@ -155,14 +188,10 @@ pub fn decide(input: &Input<'_>) -> Decision {
         JobStatus::Succeeded { report, .. } => {
             succeeded(input, report.as_ref(), &mut status, &mut forget)
         }
-        JobStatus::Failed { why, .. } => {
-            status.completion_time = Some(Time(input.now));
-            summary(JobPhase::Failed, "Failed", why.clone())
-        }
+        JobStatus::Failed { why, .. } => summary(JobPhase::Failed, "Failed", why.clone()),
     };
 
     if summary.phase == JobPhase::Pending && blocks_schedule(input) {
-        status.completion_time = Some(Time(input.now));
         let message = format!(
             "the snapshot was not started within its time limit: {}",
             summary.message
@@ -170,6 +199,9 @@ pub fn decide(input: &Input<'_>) -> Decision {
         summary = super::summary(JobPhase::Failed, summary.reason, message);
     }
 
+    if summary.phase.is_final() {
+        status.completion_time.get_or_insert(Time(input.now));
+    }
     let generation = input.snapshot.metadata.generation;
     status.observed_generation = generation;
     status.phase = summary.phase;
@@ -205,14 +237,32 @@ fn blocks_schedule(input: &Input<'_>) -> bool {
 
 /// The action that creates the Job, or the reason why it cannot be created.
 fn create(input: &Input<'_>, status: &mut ConsulSnapshotStatus) -> Result<JobAction, Summary> {
-    let spec = &input.snapshot.spec;
-    let service = input.foreign_service.as_ref();
-    let (cluster, image) = ready_for_jobs(&spec.cluster, input.cluster, service, input.image)?;
-    // Wait for the initial restore, or a snapshot of the empty cluster would become the schedule's newest one.
-    if initial_restore::is_open(cluster) && job_owner(input.snapshot).schedule.is_some() {
+    let ConsulSnapshot { metadata, spec, .. } = input.snapshot;
+    // The operator's own snapshots are those of a stored schedule, which must go on. The API server cannot enforce this rule,
+    // because it must accept a finished snapshot that a backup tool creates again.
+    let manager = metadata
+        .labels
+        .as_ref()
+        .and_then(|labels| labels.get(names::MANAGED_BY));
+    if spec.encryption.is_none() && manager.is_none_or(|manager| manager != names::MANAGER) {
+        let text = format!("{}, in a new ConsulSnapshot", encryption_required());
+        return Err(summary(JobPhase::Failed, "EncryptionNotChosen", text));
+    }
+    let recipients = Encryption::recipients(spec.encryption.as_ref());
+    check_recipients(recipients)?;
+
+    let cluster = ready_for_jobs(&spec.cluster, input.cluster, input.foreign_service.as_ref())?;
+    // In both cases, this snapshot would become the newest one of its destination, and be restored instead of the lost data.
+    if initial_restore::missing_source(cluster).is_some() {
         let text = format!(
-            "the cluster \"{}\" is being restored from a snapshot",
+            "the cluster \"{}\" waits for its spec.restoreFrom",
             spec.cluster
+        );
+        return Err(pending("ClusterRestoring", text));
+    }
+    if let Some(name) = restore::reading_newest(input.restores, &spec.destination) {
+        let text = format!(
+            "the ConsulRestore \"{name}\" is restoring the newest snapshot of this destination"
         );
         return Err(pending("ClusterRestoring", text));
     }
@@ -229,21 +279,22 @@ fn create(input: &Input<'_>, status: &mut ConsulSnapshotStatus) -> Result<JobAct
         flags.push(format!("-delete={}", expired.location.argument()));
     }
 
-    note_start(input, status);
-    let request = JobRequest {
-        job_owner: job_owner(input.snapshot),
-        cluster,
-        recipient: Recipient::Cluster,
-        image,
-        location: &location,
-        verb: "save",
-        flags,
+    let job = job::job(&JobRequest {
+        job_owner: Some(job_owner(input.snapshot)),
+        pod: PodRequest {
+            cluster,
+            task: Task::Save { recipients },
+            default_image: input.default_image,
+            location: &location,
+            flags,
+            resources: spec.resources.as_ref(),
+        },
         time_limit_seconds: spec.time_limit_seconds,
-        resources: spec.resources.as_ref(),
         retries: RETRIES,
         suspended: false,
-    };
-    Ok(JobAction::Create(job::job(&request)))
+    })?;
+    note_start(input, status);
+    Ok(JobAction::Create(job))
 }
 
 fn note_start(input: &Input<'_>, status: &mut ConsulSnapshotStatus) {
@@ -262,7 +313,6 @@ fn succeeded(
     status: &mut ConsulSnapshotStatus,
     forget: &mut Vec<String>,
 ) -> Summary {
-    status.completion_time = Some(Time(input.now));
     let Some(report) = report else {
         // Without a report there is no proof of the verification.
         let text = "the Job succeeded, but its result is unknown: its pod was deleted, or its termination message was truncated".to_owned();

@@ -16,6 +16,7 @@ use operator_api::crd::{
     MemberStatus, Security, UNOBSERVED,
 };
 use operator_api::names;
+pub(super) use operator_backup::age;
 use operator_kube::is_ready;
 use operator_plan::observe::Answers;
 
@@ -31,17 +32,6 @@ pub(super) struct StatusInput<'a> {
     /// The Leases of operators.
     pub(super) leases: &'a [Lease],
     pub(super) now: Timestamp,
-}
-
-/// Duration in the largest unit that is still precise enough.
-pub(super) fn age(from: Timestamp, to: Timestamp) -> String {
-    let seconds = to.duration_since(from).as_secs().abs();
-    match seconds {
-        0..120 => format!("{seconds}s"),
-        120..7200 => format!("{}m", seconds / 60),
-        7200..172_800 => format!("{}h", seconds / 3600),
-        _ => format!("{}d", seconds / 86_400),
-    }
 }
 
 /// Size in the largest binary unit.

@@ -107,7 +107,7 @@ const CLUSTER_GAUGES: [(&str, &str, ClusterValue); 14] = [
 ];
 
 /// Name, help text and value of the gauges of a schedule.
-const SCHEDULE_GAUGES: [(&str, &str, ScheduleValue); 6] = [
+const SCHEDULE_GAUGES: [(&str, &str, ScheduleValue); 7] = [
     (
         "operator_backup_last_success_timestamp_seconds",
         "Time of a schedule's latest verified snapshot; 0 before the first one.",
@@ -127,6 +127,19 @@ const SCHEDULE_GAUGES: [(&str, &str, ScheduleValue); 6] = [
         "operator_backup_kept",
         "Number of verified snapshots of a schedule.",
         |status| Some(status.kept.into()),
+    ),
+    (
+        "operator_backup_encryption_chosen",
+        "Whether a schedule has recipients or disables encryption (condition EncryptionChosen).",
+        |status| {
+            Some(
+                u8::from(condition::is_true(
+                    &status.conditions,
+                    condition::ENCRYPTION_CHOSEN,
+                ))
+                .into(),
+            )
+        },
     ),
     (
         "operator_backup_restore_test_last_success_timestamp_seconds",

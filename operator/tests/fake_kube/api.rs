@@ -584,6 +584,8 @@ impl World {
         if plural == "consulrestores"
             && !bootstrap.is_null()
             && *bootstrap != body["status"]["jobUID"]
+            && !(body["status"]["jobUID"].is_null()
+                && *bootstrap == body["status"]["retry"]["jobUID"])
         {
             return refuse(
                 StatusCode::UNPROCESSABLE_ENTITY,

@@ -1,6 +1,8 @@
 //! Snapshots, schedules and restores against the in-memory Kubernetes. A Job's work is simulated by setting the termination
 //! message of its pod.
 
+mod encryption;
+mod restore_retries;
 mod restore_tests;
 mod restores;
 
@@ -28,6 +30,8 @@ enum End<'a> {
     Saved(&'a [String]),
     /// The pod failed with this message.
     Said(&'a str),
+    /// The pod succeeded with this report.
+    Reported(&'a Value),
 }
 
 impl Scene {
@@ -36,6 +40,10 @@ impl Scene {
     }
 
     fn of(platform: FakeKube) -> Self {
+        let keep = json!({"metadata": {"name": "keep"}, "spec": {}});
+        platform
+            .world()
+            .store("persistentvolumeclaims", "keep", keep);
         let now = Arc::new(Mutex::new(NOON.parse::<Timestamp>().unwrap()));
         let clock = Arc::clone(&now);
         let mut worker = Worker::new(platform.operator().context());
@@ -60,6 +68,16 @@ impl Scene {
             "metadata": {"name": name, "creationTimestamp": created}, "spec": spec,
         });
         world.store(plural(kind), name, object);
+    }
+
+    /// Changes a field of a restore's source, which the API server only allows while the restore is pending.
+    fn correct(&self, name: &str, field: &str, value: Value) {
+        let mut world = self.platform.world();
+        let restore = world.edit("consulrestores", name);
+        assert_eq!(restore["status"]["phase"], "Pending");
+        restore["spec"]["source"][field] = value;
+        let generation = restore["metadata"]["generation"].as_i64().unwrap_or(1);
+        restore["metadata"]["generation"] = json!(generation + 1);
     }
 
     fn get(&self, plural: &str, name: &str) -> Value {
@@ -115,6 +133,7 @@ impl Scene {
                 let report = json!({"Index": 42, "Size": 1000, "SHA256": "ab", "Deleted": deleted, "NotDeleted": []});
                 ("Complete", 0, report.to_string())
             }
+            End::Reported(report) => ("Complete", 0, report.to_string()),
             End::Said(why) => ("Failed", 1, (*why).to_owned()),
         };
         let ended = json!({"terminated": {"exitCode": code, "message": said}});
@@ -171,6 +190,11 @@ fn claim() -> Value {
     json!({"pvc": {"claimName": "keep", "path": "consul"}})
 }
 
+/// The spec of a ConsulSnapshot without encryption.
+fn plain_snapshot(cluster: &str, destination: &Value) -> Value {
+    json!({"cluster": cluster, "destination": destination, "encryption": {"disabled": true}})
+}
+
 fn bucket() -> Value {
     json!({"s3": {"bucket": "keep", "prefix": "consul", "endpoint": "https://minio:9000", "credentialsSecret": "keys", "caSecretRef": {"name": "ca"}}})
 }
@@ -187,11 +211,7 @@ fn condition(status: &Value, name: &str) -> String {
 #[tokio::test]
 async fn snapshot_runs_exactly_one_job_and_shows_the_result_in_its_status() {
     let scene = Scene::new(json!({"servers": 3})).await;
-    scene.make(
-        "ConsulSnapshot",
-        "now",
-        json!({"cluster": "demo", "destination": claim()}),
-    );
+    scene.make("ConsulSnapshot", "now", plain_snapshot("demo", &claim()));
     let status = scene.snapshot("now").await;
     assert_eq!(status["phase"], "Running");
     let uid = scene.get("consulsnapshots", "now")["metadata"]["uid"].clone();
@@ -256,11 +276,7 @@ async fn snapshot_runs_exactly_one_job_and_shows_the_result_in_its_status() {
 #[tokio::test]
 async fn only_the_snapshot_pod_reads_the_storage_credentials() {
     let scene = Scene::new(json!({"servers": 1})).await;
-    scene.make(
-        "ConsulSnapshot",
-        "now",
-        json!({"cluster": "demo", "destination": bucket()}),
-    );
+    scene.make("ConsulSnapshot", "now", plain_snapshot("demo", &bucket()));
     let status = scene.snapshot("now").await;
     let arguments = scene.arguments();
     assert!(arguments.contains(&"-aws-s3-endpoint=https://minio:9000".to_owned()));
@@ -326,7 +342,7 @@ fn check_role(scene: &Scene) {
 #[tokio::test]
 async fn snapshot_restore_and_schedule_jobs_use_the_service_account_set_for_the_bucket() {
     let scene = Scene::new(json!({"servers": 1})).await;
-    let spec = json!({"cluster": "demo", "destination": bucket_for_a_role()});
+    let spec = plain_snapshot("demo", &bucket_for_a_role());
     scene.make("ConsulSnapshot", "now", spec);
     scene.snapshot("now").await;
     // Without the ServiceAccount, Kubernetes creates no pod, so the operator has to report the cause itself.
@@ -376,6 +392,13 @@ async fn a_new_cluster_is_restored_with_the_service_account_of_the_bucket() {
     let from = json!({"destination": bucket_for_a_role(), "file": "x.snap"});
     let scene = Scene::new(json!({"servers": 1, "restoreFrom": from})).await;
     let name = scene.names("consulrestores")[0].clone();
+    let status = scene.restore(&name).await;
+    assert_eq!(condition(&status, "Reconciling"), "True SourceNotFound");
+    let account = json!({"metadata": {"name": "backups"}});
+    scene
+        .platform
+        .world()
+        .store("serviceaccounts", "backups", account);
     scene.restore(&name).await;
     check_role(&scene);
 }
@@ -386,7 +409,7 @@ async fn a_snapshot_waits_for_a_missing_or_unavailable_cluster() {
     scene.make(
         "ConsulSnapshot",
         "other",
-        json!({"cluster": "nobody", "destination": claim()}),
+        plain_snapshot("nobody", &claim()),
     );
     let status = scene.snapshot("other").await;
     assert_eq!(status["phase"], "Pending");
@@ -402,11 +425,7 @@ async fn a_snapshot_waits_for_a_missing_or_unavailable_cluster() {
         }
     }
     scene.platform.world().edit("consulclusters", "demo")["status"] = gone;
-    scene.make(
-        "ConsulSnapshot",
-        "now",
-        json!({"cluster": "demo", "destination": claim()}),
-    );
+    scene.make("ConsulSnapshot", "now", plain_snapshot("demo", &claim()));
     let status = scene.snapshot("now").await;
     assert_eq!(condition(&status, "Reconciling"), "True ClusterUnavailable");
     assert_eq!(scene.names("jobs"), [""; 0]);
@@ -423,7 +442,7 @@ async fn a_snapshot_waits_while_the_service_has_another_owner() {
     let operator = platform.operator();
     assert!(platform.settle(&operator).await, "{}", platform.why());
     let scene = Scene::of(platform);
-    let spec = json!({"cluster": "demo", "destination": claim()});
+    let spec = plain_snapshot("demo", &claim());
     scene.make("ConsulSnapshot", "now", spec);
     let status = scene.snapshot("now").await;
     assert_eq!(condition(&status, "Reconciling"), "True ServiceForeign");
@@ -440,7 +459,7 @@ async fn a_snapshot_waits_only_if_the_main_service_has_another_owner() {
         let service = json!({"metadata": {"name": name, "labels": {"app": "shop"}}});
         scene.platform.world().remove("services", name);
         scene.platform.world().store("services", name, service);
-        let spec = json!({"cluster": "demo", "destination": claim()});
+        let spec = plain_snapshot("demo", &claim());
         scene.make("ConsulSnapshot", "now", spec);
         assert_eq!(scene.snapshot("now").await["phase"], wanted, "{name}");
     }
@@ -538,7 +557,7 @@ async fn snapshots_wait_until_a_hibernated_cluster_wakes() {
     let message = status["message"].as_str().unwrap();
     assert!(message.contains("\"demo\" is hibernated"), "{message}");
     assert_eq!(scene.names("consulsnapshots"), [""; 0]);
-    let spec = json!({"cluster": "demo", "destination": claim()});
+    let spec = plain_snapshot("demo", &claim());
     scene.make("ConsulSnapshot", "now", spec);
     let status = scene.snapshot("now").await;
     assert_eq!(condition(&status, "Reconciling"), "True ClusterHibernated");
@@ -558,7 +577,7 @@ async fn expired_snapshots_are_deleted_after_a_newer_one_is_verified() {
     scene.make(
         "ConsulSnapshot",
         "by-hand",
-        json!({"cluster": "demo", "destination": claim()}),
+        plain_snapshot("demo", &claim()),
     );
     scene.take("by-hand", &End::Saved(&[])).await;
     let mut made = Vec::new();
@@ -655,11 +674,7 @@ async fn snapshot_job_gets_the_settings_of_spec_jobs_and_finishes_despite_a_runn
         ("good", 0, report.to_string(), "verified"),
         ("bad", 1, "no".to_owned(), "an attempt failed"),
     ] {
-        scene.make(
-            "ConsulSnapshot",
-            name,
-            json!({"cluster": "demo", "destination": claim()}),
-        );
+        scene.make("ConsulSnapshot", name, plain_snapshot("demo", &claim()));
         scene.snapshot(name).await;
         let template = &scene.job()["spec"]["template"];
         let agent = &template["spec"]["containers"][0];
@@ -725,11 +740,7 @@ async fn refused_snapshots_and_jobs_are_reported_and_count_as_schedule_failures(
 #[tokio::test]
 async fn a_snapshot_keeps_its_file_name_after_its_status_is_lost() {
     let scene = Scene::new(json!({"servers": 1})).await;
-    scene.make(
-        "ConsulSnapshot",
-        "now",
-        json!({"cluster": "demo", "destination": claim()}),
-    );
+    scene.make("ConsulSnapshot", "now", plain_snapshot("demo", &claim()));
     let first = scene.snapshot("now").await;
     scene.platform.world().edit("consulsnapshots", "now")["status"] = Value::Null;
     let last = scene.take("now", &End::Saved(&[])).await;
@@ -741,11 +752,7 @@ async fn a_snapshot_keeps_its_file_name_after_its_status_is_lost() {
 #[tokio::test]
 async fn an_oom_killed_snapshot_pod_is_reported() {
     let scene = Scene::new(json!({"servers": 1})).await;
-    scene.make(
-        "ConsulSnapshot",
-        "now",
-        json!({"cluster": "demo", "destination": claim()}),
-    );
+    scene.make("ConsulSnapshot", "now", plain_snapshot("demo", &claim()));
     scene.snapshot("now").await;
     let killed = json!({"terminated": {"exitCode": 137, "reason": "OOMKilled"}});
     scene.pod(json!({"containerStatuses": [{"name": "agent", "image": "", "imageID": "", "ready": false, "restartCount": 0, "state": killed}]}));
@@ -754,7 +761,7 @@ async fn an_oom_killed_snapshot_pod_is_reported() {
 }
 
 #[tokio::test]
-async fn no_snapshot_expires_while_the_initial_restore_is_incomplete() {
+async fn no_snapshot_is_taken_while_the_initial_restore_is_incomplete() {
     let scene = Scene::new(json!({"servers": 1})).await;
     scene.make("ConsulSnapshotSchedule", "nightly", nightly(1));
     scene.pass(60);
@@ -777,8 +784,19 @@ async fn no_snapshot_expires_while_the_initial_restore_is_incomplete() {
     );
     scene.platform.world().edit("consulclusters", "demo")["status"]["restored"] =
         json!({"phase": "Failed"});
-    scene.snapshot(name).await;
-    assert!(!scene.arguments().concat().contains("-delete="));
+    scene.make(
+        "ConsulSnapshot",
+        "by-hand",
+        plain_snapshot("demo", &claim()),
+    );
+    for name in [name, "by-hand"] {
+        let status = scene.snapshot(name).await;
+        assert_eq!(condition(&status, "Reconciling"), "True ClusterRestoring");
+    }
+    assert_eq!(scene.names("jobs"), [""; 0]);
+
+    scene.platform.world().change("restoreFrom", Value::Null);
+    assert_eq!(scene.snapshot(name).await["phase"], "Running");
 }
 
 #[tokio::test]
@@ -819,7 +837,7 @@ async fn a_snapshot_job_uses_kms_encryption_and_the_cluster_pod_settings() {
     scene.make(
         "ConsulSnapshot",
         "now",
-        json!({"cluster": "demo", "destination": destination}),
+        plain_snapshot("demo", &destination),
     );
     scene.snapshot("now").await;
 

@@ -19,7 +19,7 @@ async fn scheduled() -> FakeKube {
     ] {
         let schedule = json!({
             "apiVersion": "consulcluster.dev/v1alpha1", "kind": "ConsulSnapshotSchedule", "metadata": {"name": name},
-            "spec": {"cluster": cluster, "schedule": "0 3 * * *", "suspend": suspend, "destination": {"pvc": {"claimName": name}}},
+            "spec": {"cluster": cluster, "schedule": "0 3 * * *", "suspend": suspend, "destination": {"pvc": {"claimName": name}}, "encryption": {"recipients": ["age1a"]}},
         });
         platform
             .world()
@@ -79,6 +79,7 @@ async fn an_image_change_and_a_scale_down_each_wait_for_one_snapshot() {
     }
     for snapshot in snapshots(&platform) {
         assert_eq!(snapshot["spec"]["destination"]["pvc"]["claimName"], "c");
+        assert_eq!(snapshot["spec"]["encryption"]["recipients"][0], "age1a");
         assert!(snapshot["metadata"]["ownerReferences"].is_null());
     }
 }

@@ -14,13 +14,9 @@ pub const PRIVATE_KEY: &str = "private-key";
 /// The two ways to set `encryption`, for messages.
 pub const ENCRYPTION_REMEDY: &str = "set spec.encryption.recipients to a public key from `kubectl consulcluster keygen FILE`, or set spec.encryption.disabled to true";
 
-/// CEL rule that requires `encryption` of a new resource, and accepts a stored one without it.
-///
-/// Only a create request has no status: the API server drops it there, and gives every stored resource the default status.
-/// `optionalOldSelf` would say the same, but needs Kubernetes 1.30.
-fn requires_encryption() -> kube::core::Rule {
-    let message = format!("a snapshot holds every secret of the cluster: {ENCRYPTION_REMEDY}");
-    kube::core::Rule::new("has(self.status) || has(self.spec.encryption)").message(message.as_str())
+/// The error for a new snapshot or schedule without `encryption`.
+pub fn encryption_required() -> String {
+    format!("a snapshot holds every secret of the cluster: {ENCRYPTION_REMEDY}")
 }
 
 /// Takes one snapshot of a cluster and verifies it.
@@ -42,8 +38,7 @@ fn requires_encryption() -> kube::core::Rule {
     printcolumn(name = "Taken", type_ = "date", json_path = ".status.conditions[?(@.reason==\"Verified\")].lastTransitionTime"),
     printcolumn(name = "Location", type_ = "string", json_path = ".status.location", priority = 1),
     printcolumn(name = "Message", type_ = "string", json_path = ".status.message", priority = 1),
-    validation = Rule::new("size(self.metadata.name) <= 63").message("metadata.name must have at most 63 characters, because the file name contains it"),
-    validation = requires_encryption()
+    validation = Rule::new("size(self.metadata.name) <= 63").message("metadata.name must have at most 63 characters, because the file name contains it")
 )]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[x_kube(validation = Rule::new("self == oldSelf").message("a ConsulSnapshot cannot be changed: create a new one"))]
@@ -53,7 +48,7 @@ pub struct ConsulSnapshotSpec {
     pub cluster: String,
     /// Where the snapshot is stored.
     pub destination: Destination,
-    /// Who can read the snapshot. Required for a new resource.
+    /// Who can read the snapshot. Without it the snapshot fails, unless the operator takes it for a schedule.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption: Option<Encryption>,
     /// Time limit in seconds for all attempts together: 60 to 86400. Default: 3600.
@@ -95,6 +90,11 @@ impl Encryption {
             disabled: recipients.is_empty(),
             recipients,
         }
+    }
+
+    /// The public keys of a spec's `encryption`. Empty for plain snapshots.
+    pub fn recipients(encryption: Option<&Self>) -> &[String] {
+        encryption.map_or(&[], |encryption| &encryption.recipients)
     }
 }
 
@@ -288,7 +288,9 @@ pub struct ConsulSnapshotStatus {
     printcolumn(name = "Restore-Tested", type_ = "date", json_path = ".status.restoreTest.lastSuccessTime"),
     printcolumn(name = "Message", type_ = "string", json_path = ".status.message", priority = 1),
     validation = Rule::new("size(self.metadata.name) <= 40").message("metadata.name must have at most 40 characters, because snapshot names contain it"),
-    validation = requires_encryption()
+    // Only a create request has no status: the API server drops it there, and gives every stored resource the default one.
+    // `optionalOldSelf` would say the same, but needs Kubernetes 1.30.
+    validation = Rule::new("has(self.status) || has(self.spec.encryption)").message(encryption_required().as_str())
 )]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[x_kube(validation = Rule::new("has(self.encryption) || !has(oldSelf.encryption)").message("encryption cannot be removed: to store plain snapshots, set encryption.disabled to true"))]
@@ -329,13 +331,12 @@ pub struct ConsulSnapshotScheduleSpec {
 }
 
 impl ConsulSnapshotScheduleSpec {
-    /// A snapshot with the settings of this schedule. It is plain if the schedule has no `encryption`, so that backups go on.
+    /// A snapshot with the settings of this schedule.
     pub fn snapshot(&self) -> ConsulSnapshotSpec {
-        let plain = || Encryption::to(Vec::new());
         ConsulSnapshotSpec {
             cluster: self.cluster.clone(),
             destination: self.destination.clone(),
-            encryption: Some(self.encryption.clone().unwrap_or_else(plain)),
+            encryption: self.encryption.clone(),
             time_limit_seconds: self.time_limit_seconds,
             resources: self.resources.clone(),
         }

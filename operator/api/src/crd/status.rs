@@ -15,6 +15,8 @@ pub mod condition {
 
     use super::{Condition, Time};
 
+    /// Of a schedule: it has recipients, or encryption is disabled explicitly.
+    pub const ENCRYPTION_CHOSEN: &str = "EncryptionChosen";
     /// The cluster matches the spec, has a leader and is a single cluster.
     pub const READY: &str = "Ready";
     /// The operator is changing the cluster or waiting for it.

@@ -8,7 +8,7 @@ use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{Pod, Service, ServiceAccount};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use k8s_openapi::jiff::Timestamp;
-use kube::api::{ApiResource, DeleteParams, DynamicObject, ListParams, Patch, PropagationPolicy};
+use kube::api::{ApiResource, DeleteParams, DynamicObject, ListParams, PropagationPolicy};
 use kube::core::object::HasStatus;
 use kube::runtime::events::Recorder;
 use kube::{Api, Resource, ResourceExt as _};
@@ -22,12 +22,10 @@ use operator_api::crd::{
 use operator_backup::job::JobOwner;
 use operator_backup::job_status::{self, JobStatus};
 use operator_backup::restore_test::applies as has_restore_tests;
-use operator_backup::{
-    JOB, SCHEDULE, SCHEDULE_UID, hibernates, job, once, restore, schedule, snapshot,
-};
+use operator_backup::{JOB, SCHEDULE, SCHEDULE_UID, hibernates, job, once, schedule, snapshot};
 use operator_kube::{
-    Error, Shared, are_former_tokens_revoked, delete_params, events, find_server, foreign_service,
-    ignore_not_found, patch_params, pod_refusal, post_params,
+    Error, Shared, delete_params, events, find_server, foreign_service, ignore_not_found,
+    pod_refusal, post_params,
 };
 use operator_plan::common_metadata;
 use operator_plan::pods::Manifest;
@@ -36,6 +34,7 @@ use operator_runtime::runner::{self, ObjectMetadata, Runner, Scope, owners};
 use operator_runtime::{Context, Metrics, publish};
 
 mod records;
+mod restore;
 mod restore_test;
 
 /// Maximum number of concurrent reconciliations of each kind.
@@ -161,11 +160,18 @@ impl Worker {
             cluster.as_ref()
         };
 
+        let restores = if target.is_some() && job == JobStatus::Absent {
+            self.list(namespace, &ListParams::default()).await?
+        } else {
+            Vec::new()
+        };
+
         let mut input = snapshot::Input {
             snapshot: &found,
             cluster: cluster.as_ref(),
             foreign_service: self.foreign_service(namespace, target).await?,
-            image: self.image(cluster.as_ref()),
+            default_image: self.shared.image.as_deref(),
+            restores: &restores,
             job,
             expired,
             refusal: None,
@@ -290,92 +296,6 @@ impl Worker {
         Ok(decision.again)
     }
 
-    /// Reconciles one `ConsulRestore`. Returns the delay before the next reconciliation.
-    ///
-    /// # Errors
-    /// The reconcile failed. Retrying is safe.
-    pub async fn restore(&self, namespace: &str, name: &str) -> Result<Option<Duration>, Error> {
-        let found: ConsulRestore = self.get(namespace, name).await?.ok_or(Error::Gone)?;
-        let records = self.restore_records(namespace, &found.spec.cluster).await?;
-        let status = found.status.clone().unwrap_or_default();
-        // Record the restore in the annotations before its Job may start. This also adds restores that were completed under an
-        // earlier operator release.
-        if status.job_uid.is_some() {
-            self.record_restore(&found, &records).await?;
-        }
-        if status.phase.is_final() {
-            return Ok(None);
-        }
-
-        let cluster = self.get(namespace, &found.spec.cluster).await?;
-        let source = match &found.spec.source.snapshot {
-            Some(source) => self.get(namespace, source).await?,
-            None => None,
-        };
-        let job_owner = restore::job_owner(&found);
-        let (_, job) = self.job(namespace, &job_owner, &status.conditions).await?;
-        let has_former_tokens = match (&job, &cluster) {
-            (JobStatus::Succeeded { .. }, Some(cluster)) => {
-                !are_former_tokens_revoked(&self.shared, namespace, cluster)
-                    .boxed()
-                    .await?
-            }
-            _ => false,
-        };
-
-        let mut input = restore::Input {
-            restore: &found,
-            cluster: cluster.as_ref(),
-            foreign_service: self.foreign_service(namespace, cluster.as_ref()).await?,
-            snapshot: source.as_ref(),
-            started: &records.entries(),
-            others: &self.list(namespace, &ListParams::default()).await?,
-            job,
-            has_former_tokens,
-            image: self.image(cluster.as_ref()),
-            refusal: None,
-            now: (self.now)(),
-        };
-
-        let mut decision = restore::decide(&input);
-        match &decision.action {
-            restore::JobAction::Nothing => {}
-            restore::JobAction::CreateSuspended(job) => {
-                let created = self.create_job(namespace, cluster.as_ref(), job.clone());
-                input.refusal = refusal_of("Job", created.boxed().await)?;
-                if input.refusal.is_some() {
-                    decision = restore::decide(&input);
-                }
-            }
-            restore::JobAction::Resume { uid } => {
-                self.resume(namespace, &job::name(&job_owner), uid).await?;
-                tracing::info!(namespace, restore = name, "restore started");
-            }
-            restore::JobAction::Cancel { uid } => {
-                self.delete_job(namespace, &job::name(&job_owner), uid)
-                    .await?;
-            }
-        }
-
-        let ends = decision.status.phase.is_final();
-        if (ends || has_former_tokens) && status.job_uid.is_some() {
-            self.announce_restore(&found, &records).await?;
-        }
-        self.write_status(&found, &decision.status).await?;
-        if ends {
-            let message = decision.status.message.clone().unwrap_or_default();
-            let good = decision.status.phase == JobPhase::Completed;
-            tracing::info!(namespace, restore = name, good, "{message}");
-            let event = if good {
-                events::normal("Restored", message)
-            } else {
-                events::warning("RestoreFailed", message)
-            };
-            publish(&self.recorder, &found.object_ref(&()), &event).await;
-        }
-        Ok(decision.again)
-    }
-
     async fn get<K>(&self, namespace: &str, name: &str) -> Result<Option<K>, Error>
     where
         K: Resource<Scope = k8s_openapi::NamespaceResourceScope, DynamicType = ()>,
@@ -395,13 +315,6 @@ impl Worker {
         };
         let found = self.get::<Service>(namespace, &cluster.name_any()).await?;
         Ok(found.and_then(|service| foreign_service(&service.metadata, cluster)))
-    }
-
-    /// Agent image: from the cluster's spec, else the operator's default, which is known to support
-    /// all flags.
-    fn image<'a>(&'a self, cluster: Option<&'a ConsulCluster>) -> Option<&'a str> {
-        let own = cluster.and_then(|cluster| cluster.spec.image.as_deref());
-        own.or(self.shared.image.as_deref())
     }
 
     /// Reads a resource's Job and its state. `conditions` are the resource's current conditions.
@@ -555,18 +468,6 @@ impl Worker {
         };
         let deleted = self.api::<Job>(namespace).delete(name, &params).await;
         Ok(ignore_not_found(deleted)?)
-    }
-
-    /// Starts the suspended Job with that UID.
-    async fn resume(&self, namespace: &str, name: &str, uid: &str) -> Result<(), Error> {
-        self.shared.check_leadership()?;
-        let patch = json!({"metadata": {"uid": uid}, "spec": {"suspend": false}});
-        let params = patch_params();
-        let patch = Patch::Merge(&patch);
-        self.api::<Job>(namespace)
-            .patch(name, &params, &patch)
-            .await?;
-        Ok(())
     }
 
     /// Replaces the status that was read. Fails with a conflict if it was changed in the meantime.

@@ -82,6 +82,29 @@ impl Worker {
         Ok(())
     }
 
+    /// Removes the record of a restore whose Job has changed nothing, so that a recreated resource needs no confirmation.
+    pub(super) async fn erase_restore(&self, restore: &ConsulRestore) -> Result<(), Error> {
+        let namespace = restore.metadata.namespace.as_deref().unwrap_or_default();
+        // Read the records again, because this reconcile may have written them.
+        let records = self
+            .restore_records(namespace, &restore.spec.cluster)
+            .await?;
+        let own = once::entry(restore);
+        for claim in &records.claims {
+            if let Some(value) = once::without_entry(claim, &own) {
+                self.annotate::<PersistentVolumeClaim>(claim, once::RESTORES, &value)
+                    .await?;
+            }
+        }
+        if let Some(set) = &records.set
+            && let Some(value) = once::without_entry(set, &own)
+        {
+            self.annotate::<StatefulSet>(set, once::RESTORES, &value)
+                .await?;
+        }
+        Ok(())
+    }
+
     /// Annotates the StatefulSet so that the cluster's controller, which watches it, repairs the tokens that a restore has
     /// replaced. If the write is refused, that controller's next quick check notices the missing tokens.
     pub(super) async fn announce_restore(

@@ -27,7 +27,7 @@ impl Worker {
             schedule,
             made,
             cluster,
-            image: self.image(cluster),
+            default_image: self.shared.image.as_deref(),
             tested: notes.and_then(|notes| notes.get(restore_test::SNAPSHOT).cloned()),
             job,
             now: (self.now)(),

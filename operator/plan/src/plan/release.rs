@@ -8,7 +8,12 @@ pub const OLDEST: &str = "0.7.0";
 
 /// Whether this version is before [`OLDEST`]. False for an empty version, which is unknown.
 pub fn is_unsupported(version: &str) -> bool {
-    !version.is_empty() && numbers(version) < numbers(OLDEST)
+    !version.is_empty() && is_before(version, OLDEST)
+}
+
+/// Whether a version is older than a release.
+pub fn is_before(version: &str, release: &str) -> bool {
+    numbers(version) < numbers(release)
 }
 
 /// The parts of a version, for comparison.

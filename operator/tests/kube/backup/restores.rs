@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 
-use super::{End, Scene, claim, condition};
-use crate::fake_kube::{Cut, FakeKube, PLACE};
+use super::{End, Scene, claim, condition, plain_snapshot};
+use crate::fake_kube::{Cut, PLACE};
 use crate::image_check::settled;
 use crate::security::{annotate, rest};
 
@@ -102,11 +102,7 @@ async fn a_restore_runs_one_job_and_never_a_second_one() {
         status["message"],
         "there is no ConsulSnapshot \"now\" in this namespace"
     );
-    scene.make(
-        "ConsulSnapshot",
-        "now",
-        json!({"cluster": "demo", "destination": claim()}),
-    );
+    scene.make("ConsulSnapshot", "now", plain_snapshot("demo", &claim()));
     scene.take("now", &End::Saved(&[])).await;
     // The Job is created suspended, then recorded in the status, and only then started.
     scene.restore("back").await;
@@ -120,10 +116,13 @@ async fn a_restore_runs_one_job_and_never_a_second_one() {
     assert_eq!(scene.job()["spec"]["suspend"], false);
     scene.end(&End::Saved(&[]));
     let status = scene.restore("back").await;
-    assert_eq!(
-        (&status["phase"], &status["message"]),
-        (&json!("Completed"), &json!("restored to index 42"))
+    assert_eq!(status["phase"], "Completed");
+    let file = scene.get("consulsnapshots", "now")["status"]["file"].take();
+    let message = format!(
+        "restored {}, taken 0s earlier, to index 42",
+        file.as_str().unwrap()
     );
+    assert_eq!(status["message"], message);
     // The restore is not repeated, whatever happens to the Job.
     let name = scene.names("jobs")[0].clone();
     scene.platform.world().remove("jobs", &name);
@@ -264,44 +263,6 @@ async fn a_restore_runs_once_despite_an_interruption_at_any_request() {
 }
 
 #[tokio::test]
-async fn a_new_cluster_is_ready_after_its_initial_restore() {
-    let from = json!({"destination": claim(), "file": "x.snap"});
-    let platform = FakeKube::new(json!({"servers": 3, "restoreFrom": from}));
-    let operator = platform.operator();
-    assert!(platform.settle(&operator).await, "{}", platform.why());
-    let scene = Scene::of(platform);
-    let said = scene.platform.world().condition("Ready");
-    assert!(
-        said.starts_with("False Restoring: spec.restoreFrom: "),
-        "{said}"
-    );
-    let names = scene.names("consulrestores");
-    assert_eq!(names.len(), 1, "{names:?}");
-    assert!(names[0].starts_with("demo-initial-"), "{names:?}");
-    for _ in 0..3 {
-        scene.restore(&names[0]).await;
-    }
-    scene.end(&End::Saved(&[]));
-    scene.restore(&names[0]).await;
-    scene.platform.round(&operator).await;
-    let cluster = scene.get("consulclusters", "demo");
-    assert_eq!(cluster["status"]["restored"]["phase"], "Completed");
-    assert!(
-        scene
-            .platform
-            .world()
-            .condition("Ready")
-            .starts_with("True")
-    );
-    // The result is recorded: nothing is repeated after the ConsulRestore is deleted.
-    scene.platform.world().remove("consulrestores", &names[0]);
-    for _ in 0..3 {
-        scene.platform.round(&operator).await;
-    }
-    assert_eq!(scene.names("consulrestores"), [""; 0]);
-}
-
-#[tokio::test]
 async fn adopted_volumes_are_not_overwritten_by_a_snapshot() {
     let scene = Scene::new(json!({"servers": 3})).await;
     let from = json!({"destination": claim(), "file": "x.snap"});
@@ -321,42 +282,6 @@ async fn adopted_volumes_are_not_overwritten_by_a_snapshot() {
     assert_eq!(restored["phase"], "Completed");
     assert!(restored["message"].as_str().unwrap().starts_with("skipped"));
     assert_eq!(scene.names("consulrestores"), [""; 0]);
-}
-
-#[tokio::test]
-async fn a_failed_initial_restore_keeps_the_cluster_from_being_ready() {
-    let from = json!({"destination": claim(), "file": "x.snap"});
-    let platform = FakeKube::new(json!({"servers": 1, "restoreFrom": from}));
-    let operator = platform.operator();
-    assert!(platform.settle(&operator).await, "{}", platform.why());
-    let scene = Scene::of(platform);
-    let name = scene.names("consulrestores")[0].clone();
-    for _ in 0..3 {
-        scene.restore(&name).await;
-    }
-    scene.end(&End::Said("Error opening snapshot file: No such file"));
-    scene.restore(&name).await;
-    scene.platform.round(&operator).await;
-    let said = scene.platform.world().condition("Stalled");
-    assert!(
-        said.starts_with("True RestoreFailed: ") && said.contains("No such file"),
-        "{said}"
-    );
-    // The failure is published only once.
-    scene.platform.round(&operator).await;
-    let writes = scene.platform.world().writes.len();
-    scene.platform.round(&operator).await;
-    assert_eq!(scene.platform.world().writes.len(), writes);
-    // Removing the field accepts the cluster as it is.
-    scene.platform.world().change("restoreFrom", Value::Null);
-    scene.platform.round(&operator).await;
-    assert!(
-        scene
-            .platform
-            .world()
-            .condition("Ready")
-            .starts_with("True")
-    );
 }
 
 /// Creates a restore, and returns this environment variable of its Job.
