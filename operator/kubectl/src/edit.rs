@@ -1,125 +1,18 @@
-//! Sub-commands that change a cluster: `snapshot`, `restart`, `retry`, `pause`, `resume`, `hibernate` and
-//! `wake`.
+//! Sub-commands that change a cluster: `restart`, `retry`, `pause`, `resume`, `hibernate` and `wake`.
 
-use std::time::Duration;
-
-use anyhow::{Context as _, bail};
-use clap::Args as ClapArgs;
+use anyhow::bail;
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
-use kube::api::{ApiResource, DynamicObject, ListParams, Patch, PatchParams, PostParams};
+use kube::api::{Patch, PatchParams};
 use serde_json::{Value, json};
 
 use super::read::KubeContext;
-use operator_api::crd::{
-    ConsulCluster, ConsulSnapshot, ConsulSnapshotSchedule, Destination, JobPhase, PvcDestination,
-    condition, read_lenient,
-};
+use operator_api::crd::{ConsulCluster, condition};
 use operator_api::names;
 
 /// Pod annotation for restarts. A new value changes the pod template, and the operator then replaces
 /// the servers one at a time.
 const RESTARTED_AT: &str = "consulcluster.dev/restarted-at";
-/// Interval for polling a snapshot in progress.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Arguments of `snapshot`.
-#[derive(Debug, ClapArgs)]
-pub(super) struct SnapshotArgs {
-    /// Name of the ConsulCluster; optional if the namespace has only one
-    cluster: Option<String>,
-    /// Use the destination of this ConsulSnapshotSchedule [default: the only schedule of the
-    /// cluster]
-    #[arg(long, conflicts_with = "pvc")]
-    like: Option<String>,
-    /// Store the snapshot on this PersistentVolumeClaim, as CLAIM or CLAIM/DIRECTORY
-    #[arg(long)]
-    pvc: Option<String>,
-    /// Return without waiting for the verification
-    #[arg(long)]
-    no_wait: bool,
-}
-
-/// Runs `snapshot`.
-pub(super) async fn snapshot(context: &KubeContext, args: &SnapshotArgs) -> anyhow::Result<()> {
-    let cluster = context.cluster(args.cluster.as_deref()).await?;
-    let own = cluster.name_any();
-    let destination = match &args.pvc {
-        Some(text) => serde_json::to_value(claim(text))?,
-        None => like(context, &own, args.like.as_deref()).await?,
-    };
-
-    let name = format!("{own}-{}", Timestamp::now().strftime("%Y%m%d-%H%M%S"));
-    let spec = json!({"cluster": own, "destination": destination});
-    let resource = ApiResource::erase::<ConsulSnapshot>(&());
-    let object = DynamicObject::new(&name, &resource).data(json!({"spec": spec}));
-    let api = context.stored::<ConsulSnapshot>();
-    api.create(&PostParams::default(), &object).await?;
-    crate::print(&format!("created ConsulSnapshot {name}\n"))?;
-    if args.no_wait {
-        return Ok(());
-    }
-
-    let mut printed = String::new();
-    loop {
-        let found = api.get_opt(&name).await?;
-        let found = found.with_context(|| format!("ConsulSnapshot {name} was deleted"))?;
-        let status = read_lenient::<ConsulSnapshot>(found)?.status;
-        let status = status.unwrap_or_default();
-        let message = status.message.unwrap_or_default();
-        if status.phase == JobPhase::Failed {
-            bail!("{message}");
-        }
-        if message != printed {
-            crate::print(&format!("{message}\n"))?;
-            printed = message;
-        }
-        if status.phase == JobPhase::Completed {
-            let location = status.location.unwrap_or_default();
-            return crate::print(&format!("{location}\n"));
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
-}
-
-/// Parses `CLAIM` or `CLAIM/DIRECTORY`.
-fn claim(text: &str) -> Destination {
-    let (claim_name, path) = text.split_once('/').unwrap_or((text, ""));
-    Destination {
-        pvc: Some(PvcDestination {
-            claim_name: claim_name.to_owned(),
-            path: path.trim_matches('/').to_owned(),
-        }),
-        s3: None,
-    }
-}
-
-/// The destination of a schedule, with all its fields.
-async fn like(context: &KubeContext, cluster: &str, name: Option<&str>) -> anyhow::Result<Value> {
-    let destination = |schedule: &DynamicObject| schedule.data["spec"]["destination"].clone();
-    let api = context.stored::<ConsulSnapshotSchedule>();
-    if let Some(name) = name {
-        let found = api.get_opt(name).await?;
-        let found =
-            found.with_context(|| format!("there is no ConsulSnapshotSchedule \"{name}\""))?;
-        return Ok(destination(&found));
-    }
-    let mut all = api.list(&ListParams::default()).await?.items;
-    all.retain(|schedule| schedule.data["spec"]["cluster"] == cluster);
-    match all.as_slice() {
-        [] => bail!(
-            "no destination: the cluster has no ConsulSnapshotSchedule; use --pvc CLAIM, or create a ConsulSnapshot"
-        ),
-        [only] => Ok(destination(only)),
-        _ => {
-            let names: Vec<_> = all.iter().map(kube::ResourceExt::name_any).collect();
-            bail!(
-                "several schedules, select one with --like: {}",
-                names.join(", ")
-            )
-        }
-    }
-}
 
 /// Runs `restart`.
 pub(super) async fn restart(context: &KubeContext, name: Option<&str>) -> anyhow::Result<()> {
@@ -252,11 +145,13 @@ async fn write(context: &KubeContext, name: &str, patch: &Value) -> anyhow::Resu
 mod tests {
     use std::sync::{Arc, Mutex};
 
+    use clap::{Args as _, FromArgMatches as _};
     use http::{Method, Request, Response};
     use kube::Client;
     use kube::client::Body;
 
     use super::*;
+    use crate::snapshot::SnapshotArgs;
 
     /// A fake API server of a newer release, whose resources all have an unknown field `later`. Records the bodies of writes in
     /// `written`.
@@ -277,6 +172,10 @@ mod tests {
                     Some("consulsnapshotschedules") => {
                         let schedule = json!({"metadata": {"name": "nightly"}, "spec": spec});
                         json!({"metadata": {}, "items": [schedule]})
+                    }
+                    Some("encrypted") => {
+                        let spec = json!({"destination": destination, "encryption": {"recipients": ["age1a"]}});
+                        json!({"metadata": {"name": "encrypted"}, "spec": spec})
                     }
                     Some("consulsnapshots") => json!({"metadata": {"name": "now"}, "spec": spec}),
                     Some(name @ ("Ready" | "Reconciling" | "Stalled" | "edited")) => {
@@ -302,6 +201,52 @@ mod tests {
         }
     }
 
+    /// Runs `snapshot` with these flags.
+    async fn snapshot(context: &KubeContext, flags: &str) -> anyhow::Result<()> {
+        let line = format!("snapshot demo --no-wait {flags}");
+        let command = SnapshotArgs::augment_args(clap::Command::new("snapshot"));
+        let args = SnapshotArgs::from_arg_matches(
+            &command.try_get_matches_from(line.split_whitespace())?,
+        )?;
+        crate::snapshot::take(context, &args).await
+    }
+
+    #[tokio::test]
+    async fn snapshot_needs_a_choice_of_encryption_from_its_flags_or_its_schedule() {
+        let directory = tempfile::tempdir().unwrap();
+        let key = agent_encryption::generate_key_file(&directory.path().join("key")).unwrap();
+        let written = Arc::default();
+        let context = newer_server(&written);
+        for (flags, wanted) in [
+            (
+                "--like encrypted".to_owned(),
+                json!({"recipients": ["age1a"]}),
+            ),
+            (
+                "--like encrypted --no-encryption".to_owned(),
+                json!({"disabled": true}),
+            ),
+            (
+                format!("--pvc keep --recipient {key}"),
+                json!({"recipients": [key.to_string()]}),
+            ),
+        ] {
+            snapshot(&context, &flags).await.unwrap();
+            let created = written.lock().unwrap().pop().unwrap();
+            assert_eq!(created["spec"]["encryption"], wanted, "{flags}");
+        }
+
+        for (flags, wanted) in [
+            ("", "--no-encryption"),
+            ("--pvc keep", "--recipient"),
+            ("--pvc keep --recipient age1cut", "not a public key"),
+        ] {
+            let error = snapshot(&context, flags).await.unwrap_err().to_string();
+            assert!(error.contains(wanted), "{error}");
+        }
+        assert!(written.lock().unwrap().is_empty());
+    }
+
     #[tokio::test]
     async fn plugin_commands_preserve_spec_fields_from_a_newer_release() {
         let written = Arc::default();
@@ -309,13 +254,7 @@ mod tests {
         pause(&context, Some("demo"), true).await.unwrap();
         hibernate(&context, Some("demo"), true).await.unwrap();
         restart(&context, Some("demo")).await.unwrap();
-        let args = SnapshotArgs {
-            cluster: Some("demo".to_owned()),
-            like: None,
-            pvc: None,
-            no_wait: true,
-        };
-        snapshot(&context, &args).await.unwrap();
+        snapshot(&context, "--no-encryption").await.unwrap();
         let written = written.lock().unwrap();
         assert_eq!(written.len(), 4, "{written:?}");
         assert_eq!(written[0], json!({"spec": {"paused": true}}));
@@ -340,15 +279,5 @@ mod tests {
             let value = &patch["metadata"]["annotations"][names::RETRY];
             assert_eq!(value.is_string(), is_retried, "{name}");
         }
-    }
-
-    #[test]
-    fn pvc_argument_accepts_an_optional_directory() {
-        let parts = |text: &str| {
-            let pvc = claim(text).pvc.unwrap();
-            (pvc.claim_name, pvc.path)
-        };
-        assert_eq!(parts("keep"), ("keep".into(), String::new()));
-        assert_eq!(parts("keep/a/b/"), ("keep".into(), "a/b".into()));
     }
 }

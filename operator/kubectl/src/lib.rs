@@ -9,6 +9,7 @@ mod dns;
 mod edit;
 mod federation_secret;
 mod join_config;
+mod list_snapshots;
 mod operator_lease;
 mod output;
 pub mod program;
@@ -17,9 +18,12 @@ mod remove_datacenter;
 mod report;
 mod restarts;
 mod servers;
+mod snapshot;
 mod spread;
 mod status_text;
 mod ui;
+
+use std::path::PathBuf;
 
 use clap::{Args as ClapArgs, Subcommand};
 use kube::Config;
@@ -84,7 +88,14 @@ enum Command {
     /// secrets
     Report(report::ReportArgs),
     /// Take a snapshot now and wait until it is verified
-    Snapshot(edit::SnapshotArgs),
+    Snapshot(snapshot::SnapshotArgs),
+    /// List the snapshots in a bucket or on a volume claim, even if their cluster is gone
+    ListSnapshots(Box<list_snapshots::ListArgs>),
+    /// Create a key pair for snapshots: write the private key to a file, and print the public key
+    Keygen {
+        /// New file for the private key
+        file: PathBuf,
+    },
     /// Restart the servers one at a time
     Restart(ClusterArg),
     /// Try a change again that has not reached all agents
@@ -107,6 +118,11 @@ enum Command {
 
 /// Runs one sub-command.
 pub async fn run(args: Args) -> anyhow::Result<()> {
+    // A key pair needs no kubeconfig.
+    if let Command::Keygen { file } = &args.command {
+        return snapshot::keygen(file);
+    }
+
     let KubeArgs { namespace, context } = args.kube_args;
     let options = KubeConfigOptions {
         context: context.clone(),
@@ -136,7 +152,9 @@ pub async fn run(args: Args) -> anyhow::Result<()> {
         Command::Replace(args) => servers::replace(&context, &args).await,
         Command::Spread(args) => spread_servers(context.client, &context.namespace, &args).await,
         Command::Report(args) => report::run(&context, &args).await,
-        Command::Snapshot(args) => edit::snapshot(&context, &args).await,
+        Command::Snapshot(args) => snapshot::take(&context, &args).await,
+        Command::ListSnapshots(args) => list_snapshots::run(&context, &args).await,
+        Command::Keygen { .. } => unreachable!("handled before connecting"),
         Command::Restart(arg) => edit::restart(&context, arg.cluster.as_deref()).await,
         Command::Retry(arg) => edit::retry(&context, arg.cluster.as_deref()).await,
         Command::Pause(arg) => edit::pause(&context, arg.cluster.as_deref(), true).await,

@@ -27,6 +27,7 @@ use kube::ResourceExt as _;
 use super::read::KubeContext;
 use archive::Archive;
 use collect::Collector;
+pub(super) use operator::operator_agent_image;
 
 /// Time limit for everything except `--duration`.
 const TIME_MAX: Duration = Duration::from_secs(600);

@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use super::collect::Collector;
 use super::objects::{pages, read_pod, strings};
+use crate::read::KubeContext;
 
 /// Label of the operator's Deployment and pods, in the chart and the manifests.
 const OPERATOR: &str = "app.kubernetes.io/name=consulcluster-operator";
@@ -18,7 +19,14 @@ const USUAL_NAMESPACE: &str = "consulcluster-system";
 impl Collector<'_> {
     /// Adds the operator's Deployment, pods and logs.
     pub(super) async fn operator(&mut self, namespace: Option<&str>) -> io::Result<()> {
-        let pods = self.operator_pods(namespace).await;
+        let pods = operator_pods(self.context, namespace)
+            .await
+            .unwrap_or_else(|problem| {
+                self.gap(format!(
+                    "operator: {problem}; name its namespace with --operator-namespace"
+                ));
+                Vec::new()
+            });
         let Some(namespace) = strings(&pods, "/metadata/namespace").pop_first() else {
             return Ok(());
         };
@@ -34,43 +42,59 @@ impl Collector<'_> {
         self.add_objects("operator/deployments.yaml", found)?;
         self.logs("operator", typed).await
     }
+}
 
-    /// Finds the operator's pods in the namespaces that the user may list.
-    async fn operator_pods(&mut self, namespace: Option<&str>) -> Vec<Value> {
-        let context = self.context;
-        let own = context.namespace.as_str();
-        let namespaces = match namespace {
-            Some(namespace) => vec![Some(namespace)],
-            None => vec![None, Some(own), Some(USUAL_NAMESPACE)],
-        };
-        let pod = ApiResource::erase::<Pod>(&());
-        let mut problem = format!("no pod has the label {OPERATOR}");
-        for namespace in namespaces {
-            let labelled = ListParams::default().labels(OPERATOR);
-            match pages(context, namespace, &pod, labelled).await {
-                Ok(mut pods) => {
-                    pods.retain(|pod| serves(pod, own));
-                    if !pods.is_empty() {
-                        return pods;
-                    }
+/// The operator's `--agent-image`, if the user may read its pods.
+pub(crate) async fn operator_agent_image(context: &KubeContext) -> Option<String> {
+    let pods = operator_pods(context, None).await.ok()?;
+    let newest = pods
+        .iter()
+        .max_by_key(|pod| pod["metadata"]["creationTimestamp"].as_str())?;
+    Some(
+        variable(newest, "OPERATOR_AGENT_IMAGE")?
+            .as_str()?
+            .to_owned(),
+    )
+}
+
+/// Finds the operator's pods in the namespaces that the user may list.
+async fn operator_pods(
+    context: &KubeContext,
+    namespace: Option<&str>,
+) -> anyhow::Result<Vec<Value>> {
+    let own = context.namespace.as_str();
+    let namespaces = match namespace {
+        Some(namespace) => vec![Some(namespace)],
+        None => vec![None, Some(own), Some(USUAL_NAMESPACE)],
+    };
+    let pod = ApiResource::erase::<Pod>(&());
+    let mut problem = format!("no pod has the label {OPERATOR}");
+    for namespace in namespaces {
+        let labelled = ListParams::default().labels(OPERATOR);
+        match pages(context, namespace, &pod, labelled).await {
+            Ok(mut pods) => {
+                pods.retain(|pod| serves(pod, own));
+                if !pods.is_empty() {
+                    return Ok(pods);
                 }
-                Err(why) => problem = why.to_string(),
             }
+            Err(why) => problem = why.to_string(),
         }
-        self.gap(format!(
-            "operator: {problem}; name its namespace with --operator-namespace"
-        ));
-        Vec::new()
     }
+    anyhow::bail!(problem)
 }
 
 /// Whether an operator's pod serves that namespace.
 fn serves(pod: &Value, namespace: &str) -> bool {
+    variable(pod, "OPERATOR_NAMESPACE").is_none_or(|only| only.as_str() == Some(namespace))
+}
+
+/// The value of an environment variable of a pod. Null if the variable comes from a reference.
+fn variable<'a>(pod: &'a Value, name: &str) -> Option<&'a Value> {
     let containers = pod["spec"]["containers"].as_array().into_iter().flatten();
     let mut variables =
         containers.flat_map(|container| container["env"].as_array().into_iter().flatten());
-    let only = variables.find(|variable| variable["name"] == "OPERATOR_NAMESPACE");
-    only.is_none_or(|variable| variable["value"].as_str() == Some(namespace))
+    Some(&variables.find(|variable| variable["name"] == name)?["value"])
 }
 
 #[cfg(test)]
