@@ -74,5 +74,8 @@ spec:
       credentialsSecret: backup-keys
       serverSideEncryption: aws:kms
       kmsKeyID: arn:aws:kms:us-east-1:111122223333:key/1234abcd-12ab-34cd-56ef-1234567890ab
+  encryption:
+    # `kubectl consulcluster keygen backup.key` prints the public key. Keep backup.key outside the cluster.
+    recipients: [age1replacewithyourpublickey]
   retention:
     count: 14

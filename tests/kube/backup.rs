@@ -6,7 +6,8 @@ use std::net::UdpSocket;
 use serde_json::{Value, json};
 use tests::{Kube, Resource, TestEnv, wait_for};
 
-use crate::bad_days::run;
+use crate::bad_days::{run, wait_reason};
+use crate::manual::shell;
 use crate::s3::{self, KEY, SECRET};
 use crate::webhook;
 
@@ -25,6 +26,23 @@ pub(crate) fn claim_destination() -> Value {
     json!({"pvc": {"claimName": "keep", "path": "consul"}})
 }
 
+/// The recipient in the samples and the manual, which the reader replaces.
+pub(crate) const PLACEHOLDER: &str = "age1replacewithyourpublickey";
+
+/// The public key in the output of `keygen`.
+pub(crate) fn recipient_in(output: &str) -> String {
+    let key = output.lines().find(|line| line.starts_with("age1"));
+    key.expect("a public key").to_owned()
+}
+
+/// Creates a key pair, and stores the private key in this Secret. Returns the public key.
+pub(crate) fn key_pair(env: &TestEnv, secret: &str) -> String {
+    let commands = format!(
+        "kubectl consulcluster keygen key\nkubectl create secret generic {secret} --from-file=private-key=key"
+    );
+    recipient_in(&shell(env, &commands))
+}
+
 #[test]
 fn snapshot_on_a_pvc_can_be_restored_into_the_same_or_a_new_cluster() {
     let env = TestEnv::new("saved");
@@ -33,7 +51,9 @@ fn snapshot_on_a_pvc_can_be_restored_into_the_same_or_a_new_cluster() {
     put(&env, "c-server-0", "before");
 
     // The claim does not exist yet: the status says so, and the snapshot waits.
-    let spec = json!({"cluster": "c", "destination": claim_destination()});
+    let encryption = json!({"recipients": [key_pair(&env, "key")]});
+    let spec =
+        json!({"cluster": "c", "destination": claim_destination(), "encryption": encryption});
     env.make(Resource::SNAPSHOTS, "ConsulSnapshot", "now", &spec);
     wait_for("the missing claim is named", || {
         let object = env
@@ -60,13 +80,31 @@ fn snapshot_on_a_pvc_can_be_restored_into_the_same_or_a_new_cluster() {
     let cluster = env.get("c").expect("the cluster");
     assert_eq!(cluster["status"]["lastBackup"]["name"], "now");
 
-    put(&env, "c-server-0", "after");
-    let spec = json!({"cluster": "c", "source": {"snapshot": "now"}});
-    env.make(Resource::RESTORES, "ConsulRestore", "back", &spec);
-    env.wait_phase_of(Resource::RESTORES, "back", "Completed");
-    assert!(has(&env, "c-server-0", "before") && !has(&env, "c-server-0", "after"));
+    let file = status["file"].as_str().expect("a file");
+    assert!(file.ends_with(".snap.age"), "{file}");
 
-    let spec = json!({"servers": 3, "restoreFrom": {"snapshot": "now"}});
+    // A misspelt Secret changes nothing, and is corrected in place.
+    put(&env, "c-server-0", "after");
+    let source = json!({"destination": claim_destination(), "privateKeySecret": "misspelt"});
+    let spec = json!({"cluster": "c", "source": source});
+    env.make(Resource::RESTORES, "ConsulRestore", "back", &spec);
+    let waiting = wait_reason(&env, Resource::RESTORES, "back", "NotRestored");
+    let message = waiting["status"]["message"].to_string();
+    assert!(message.contains("misspelt"), "{message}");
+    assert!(has(&env, "c-server-0", "after"));
+    let correct = |secret: &str| {
+        let patch = json!({"spec": {"source": {"privateKeySecret": secret}}});
+        env.kube
+            .patch(&Resource::RESTORES.one(&env.namespace, "back"), &patch)
+    };
+    wait_for("no attempt is running", || correct("key"));
+    let restored = env.wait_phase_of(Resource::RESTORES, "back", "Completed");
+    assert_eq!(restored["file"], file);
+    assert!(restored["snapshotTime"].is_string(), "{restored}");
+    assert!(has(&env, "c-server-0", "before") && !has(&env, "c-server-0", "after"));
+    correct("other").expect_err("a finished restore can be changed");
+
+    let spec = json!({"servers": 3, "restoreFrom": {"snapshot": "now", "privateKeySecret": "key"}});
     env.apply("d", spec);
     let cluster = env.wait_ready("d");
     assert_eq!(cluster["status"]["restored"]["phase"], "Completed");
@@ -109,7 +147,7 @@ fn jobs_have_the_settings_of_the_spec_and_complete_beside_an_injected_sidecar() 
         let variables = agent["env"].as_array().expect("a list");
         assert!(variables.contains(&jobs["env"][0]), "{agent}");
     };
-    let spec = json!({"cluster": "c", "destination": claim_destination()});
+    let spec = json!({"cluster": "c", "destination": claim_destination(), "encryption": {"disabled": true}});
     complete(Resource::SNAPSHOTS, "ConsulSnapshot", spec);
     wait_for("no sidecar is left running", || {
         let left = env.kube.list(Resource::PODS, &env.namespace, "inject=true");
@@ -129,7 +167,7 @@ fn initial_restore_reports_a_quota_that_blocks_its_job() {
     env.claim("keep");
     env.wait_ready("c");
     put(&env, "c-server-0", "before");
-    let spec = json!({"cluster": "c", "destination": claim_destination()});
+    let spec = json!({"cluster": "c", "destination": claim_destination(), "encryption": {"disabled": true}});
     env.make(Resource::SNAPSHOTS, "ConsulSnapshot", "now", &spec);
     env.wait_phase_of(Resource::SNAPSHOTS, "now", "Completed");
 
@@ -186,7 +224,7 @@ fn new_cluster_can_be_restored_from_a_snapshot_on_s3() {
     env.wait_ready("c");
     put(&env, "c-server-0", "before");
     let to = |credentials: &str| {
-        json!({"cluster": "c", "destination": {"s3": {
+        json!({"cluster": "c", "encryption": {"disabled": true}, "destination": {"s3": {
             "bucket": "keep", "prefix": "a", "endpoint": format!("http://{endpoint}"), "credentialsSecret": credentials,
         }}})
     };
@@ -230,7 +268,7 @@ fn a_schedule_takes_snapshots_and_deletes_old_ones() {
     let env = TestEnv::new("nightly");
     env.apply("c", json!({"servers": 1}));
     env.claim("keep");
-    let spec = json!({"cluster": "c", "schedule": "* * * * *", "destination": claim_destination(), "retention": {"count": 1}});
+    let spec = json!({"cluster": "c", "schedule": "* * * * *", "destination": claim_destination(), "encryption": {"disabled": true}, "retention": {"count": 1}});
     env.make(
         Resource::SCHEDULES,
         "ConsulSnapshotSchedule",
@@ -264,8 +302,7 @@ fn a_schedule_takes_snapshots_and_deletes_old_ones() {
 #[test]
 fn invalid_schedules_snapshots_and_changes_are_rejected() {
     let env = TestEnv::new("refused");
-    let spec =
-        json!({"cluster": "c", "schedule": "61 * * * *", "destination": claim_destination()});
+    let spec = json!({"cluster": "c", "schedule": "61 * * * *", "destination": claim_destination(), "encryption": {"disabled": true}});
     env.make(
         Resource::SCHEDULES,
         "ConsulSnapshotSchedule",
@@ -282,7 +319,7 @@ fn invalid_schedules_snapshots_and_changes_are_rejected() {
             .then_some(())
             .ok_or(message)
     });
-    let spec = json!({"cluster": "c", "destination": claim_destination()});
+    let spec = json!({"cluster": "c", "destination": claim_destination(), "encryption": {"disabled": true}});
     env.make(Resource::SNAPSHOTS, "ConsulSnapshot", "now", &spec);
     let change = json!({"spec": {"cluster": "d"}});
     let error = env
@@ -299,4 +336,14 @@ fn invalid_schedules_snapshots_and_changes_are_rejected() {
         .create(&Resource::SNAPSHOTS.list(&env.namespace), &object)
         .expect_err("two destinations are accepted");
     assert!(error.to_string().contains("either pvc or s3"), "{error}");
+
+    let undecided = json!({
+        "apiVersion": "consulcluster.dev/v1alpha1", "kind": "ConsulSnapshotSchedule", "metadata": {"name": "undecided"},
+        "spec": {"cluster": "c", "schedule": "0 3 * * *", "destination": claim_destination()},
+    });
+    let error = env
+        .kube
+        .create(&Resource::SCHEDULES.list(&env.namespace), &undecided)
+        .expect_err("a schedule without a choice of encryption is accepted");
+    assert!(error.to_string().contains("encryption.disabled"), "{error}");
 }

@@ -107,7 +107,7 @@ fn recreated_snapshots_and_restores_do_not_run_again() {
         "Progressing"
     );
     assert_eq!(health(&env.wait_ready("c")), "Healthy");
-    let spec = json!({"cluster": "c", "destination": claim_destination()});
+    let spec = json!({"cluster": "c", "destination": claim_destination(), "encryption": {"disabled": true}});
     env.make(Resource::SNAPSHOTS, "ConsulSnapshot", "now", &spec);
     let taken = env.wait_phase_of(Resource::SNAPSHOTS, "now", "Completed");
     let name = "after-the-accident";
@@ -155,7 +155,7 @@ fn rollout_restart_replaces_the_servers_and_quota_errors_appear_in_the_status() 
         &env,
         "kubectl create quota pods --hard=pods=1\nkubectl wait quota/pods --for=jsonpath={.status.hard.pods}=1 --timeout=10m",
     );
-    let spec = json!({"cluster": "c", "destination": claim_destination()});
+    let spec = json!({"cluster": "c", "destination": claim_destination(), "encryption": {"disabled": true}});
     env.make(Resource::SNAPSHOTS, "ConsulSnapshot", "now", &spec);
     env.apply(
         "c",

@@ -1,9 +1,12 @@
 //! Disaster recovery: the data survives the loss of its cluster, and the deletion of the CRDs.
 
 use serde_json::{Value, json};
-use tests::{Kube, Options, Resource, TestEnv, kubectl, source_path, wait_for};
+use tests::{Kube, Options, Resource, TestEnv, image, kubectl, source_path, wait_for};
 
-use crate::bad_days::{apply, block, run, wait_reason};
+use crate::backup::{PLACEHOLDER, own_address, recipient_in};
+use crate::bad_days::{apply, block, nth_block, run, wait_reason};
+use crate::manual::shell;
+use crate::s3;
 use crate::secure::{consul_objects, get_with_token, make_object, secret_value};
 
 const BACKUP: &str = "docs/kubernetes/backup.md";
@@ -29,7 +32,21 @@ fn wait_status(env: &TestEnv, schedule: &str, pointer: &str) -> Value {
 fn a_lost_cluster_is_rebuilt_from_a_tested_snapshot_as_the_manual_says() {
     let env = TestEnv::new("disaster");
     env.apply("three-servers", json!({"servers": 3}));
-    env.claim("backups");
+    let directory = tempfile::tempdir().expect("a directory");
+    let buckets = directory.path().join("buckets");
+    std::fs::create_dir_all(buckets.join("backups")).expect("a bucket");
+    let endpoint = s3::serve(&buckets, &format!("{}:0", own_address(&env)));
+    let key = directory.path().join("backup.key");
+    let adapt = |text: String| {
+        text.replace(
+            "bucket: backups,",
+            &format!("bucket: backups, endpoint: 'http://{endpoint}',"),
+        )
+        .replace("KEY_ID=ID", &format!("KEY_ID='{}'", s3::KEY))
+        .replace("ACCESS_KEY=KEY", &format!("ACCESS_KEY='{}'", s3::SECRET))
+        .replace("backup.key", &key.display().to_string())
+    };
+    let follow = |heading| shell(&env, &adapt(block(BACKUP, heading)));
     env.wait_ready("three-servers");
     let lost = token(&env, "three-servers", "token");
     let path = Kube::secure_path(
@@ -46,16 +63,20 @@ fn a_lost_cluster_is_rebuilt_from_a_tested_snapshot_as_the_manual_says() {
         (reply.status == 200).then_some(()).ok_or(reply.text())
     });
 
-    let schedule = block(BACKUP, "Take snapshots regularly");
+    let recipient = recipient_in(&follow("Take snapshots regularly"));
+    let schedule =
+        adapt(nth_block(BACKUP, "Take snapshots regularly", 1)).replace(PLACEHOLDER, &recipient);
     apply(&env, &schedule.replace("0 3 * * *", "* * * * *"));
     wait_status(&env, "nightly", "/lastSuccess");
-    run(&env, &block(BACKUP, "Test that snapshots can be restored"));
+    follow("Test that snapshots can be restored");
     let tested = wait_status(&env, "nightly", "/restoreTest/lastSuccess");
     let tested = tested.as_str().expect("a name");
     let file = env.wait_phase_of(Resource::SNAPSHOTS, tested, "Completed")["file"].take();
     let yearly = json!({"spec": {"schedule": "0 0 1 1 *"}});
     let nightly = Resource::SCHEDULES.one(&env.namespace, "nightly");
     env.kube.patch(&nightly, &yearly).expect("another time");
+    let listed = follow("Take a snapshot now");
+    assert!(listed.contains(file.as_str().expect("a file")), "{listed}");
 
     env.apply("three-servers", json!({"servers": 1}));
     env.wait_ready("three-servers");
@@ -68,14 +89,18 @@ fn a_lost_cluster_is_rebuilt_from_a_tested_snapshot_as_the_manual_says() {
         &env,
         "kubectl delete consulcluster/three-servers secret/three-servers-security",
     );
-    let example = block(RESTORE, "Start a new cluster from a snapshot");
-    let file = file.as_str().expect("a file");
-    apply(
-        &env,
-        &example.replace("nightly-20261123-020000-1a2b3c4d.snap", file),
+    let list = format!(
+        "kubectl consulcluster list-snapshots --s3 backups/three-servers --endpoint http://{endpoint} --credentials-secret backup-keys --image {}",
+        image("agent")
     );
+    let listed = shell(&env, &list);
+    assert!(listed.contains("three-servers-before-"), "{listed}");
+    let example = nth_block(RESTORE, "Start a new cluster from a snapshot", 1);
+    apply(&env, &adapt(example));
     let status = env.wait_ready("rebuilt")["status"].take();
     assert_eq!(status["restored"]["phase"], "Completed");
+    let message = status["restored"]["message"].to_string();
+    assert!(message.contains(".snap.age"), "{message}");
     for part in ["gossip", "tls", "acl"] {
         assert_eq!(status["security"][part], "Full", "{part}");
     }
@@ -98,7 +123,7 @@ fn a_restore_test_of_a_missing_file_fails() {
     env.apply("c", json!({"servers": 1}));
     env.claim("keep");
     let destination = json!({"pvc": {"claimName": "keep"}});
-    let spec = json!({"cluster": "c", "schedule": "0 0 1 1 *", "destination": destination, "restoreTest": {}});
+    let spec = json!({"cluster": "c", "schedule": "0 0 1 1 *", "destination": destination, "encryption": {"disabled": true}, "restoreTest": {}});
     env.make(
         Resource::SCHEDULES,
         "ConsulSnapshotSchedule",
@@ -124,7 +149,7 @@ fn a_restore_test_of_a_missing_file_fails() {
     env.kube.create(&snapshots, &snapshot).expect("a snapshot");
     let failed = wait_reason(&env, Resource::SCHEDULES, "yearly", "RestoreTestFailed");
     let message = failed["status"]["message"].to_string();
-    assert!(message.contains("Error opening snapshot file"), "{message}");
+    assert!(message.contains("lost-12345678.snap"), "{message}");
 }
 
 /// Installs the CRDs again for the other tests, also after a failure.

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use tests::{Invariants, KubeLoad, Options, Resource, TestEnv, binary, source_path, wait_for};
 
-use crate::backup::{has, put};
+use crate::backup::{has, key_pair, put};
 use crate::bad_days::{apply, block, nth_block, run, wait_reason};
 use crate::secure::secret_value;
 
@@ -110,7 +110,10 @@ fn resources_backups_rotations_and_a_migration_work_as_printed() {
     );
 
     put(&env, SERVER, "before");
-    follow(&env, BACKUP, "Take a snapshot now");
+    env.claim("backups");
+    let recipient = key_pair(&env, "key");
+    let commands = block(BACKUP, "Other destinations");
+    shell(&env, &format!("RECIPIENT={recipient}\n{commands}"));
     let snapshots = env.kube.list(Resource::SNAPSHOTS, &env.namespace, "");
     let snapshot = snapshots[0]["metadata"]["name"].as_str().expect("a name");
     env.wait_phase_of(Resource::SNAPSHOTS, snapshot, "Completed");
@@ -118,7 +121,10 @@ fn resources_backups_rotations_and_a_migration_work_as_printed() {
     let restore = block(RESTORE, "Restore into a running cluster");
     apply(
         &env,
-        &restore.replace("nightly-20261123-020000}", &format!("{snapshot}}}")),
+        &restore.replace(
+            "nightly-20261123-020000}",
+            &format!("{snapshot}, privateKeySecret: key}}"),
+        ),
     );
     env.wait_phase_of(Resource::RESTORES, "after-the-accident", "Completed");
     assert!(has(&env, SERVER, "before") && !has(&env, SERVER, "after"));

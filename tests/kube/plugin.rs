@@ -350,7 +350,8 @@ fn the_plugin_takes_snapshots_pauses_and_restarts() {
         "there is no ConsulSnapshotSchedule \"nightly\"",
     );
     env.claim("keep");
-    let message = plugin.run_ok(&["snapshot", "c", "--pvc", "keep/by-hand"]);
+    plugin.assert_fails_with(&["snapshot", "--pvc", "keep"], "--no-encryption");
+    let message = plugin.run_ok(&["snapshot", "c", "--pvc", "keep/by-hand", "--no-encryption"]);
     let made = env.kube.list(Resource::SNAPSHOTS, &env.namespace, "");
     assert_eq!(made.len(), 1, "{message}");
     let status = &made[0]["status"];
@@ -359,6 +360,15 @@ fn the_plugin_takes_snapshots_pauses_and_restarts() {
     assert!(
         location.contains("by-hand") && message.trim().ends_with(location),
         "{message}"
+    );
+    let listed = plugin.run_ok(&["list-snapshots", "--pvc", "keep/by-hand"]);
+    assert!(
+        listed.contains(status["file"].as_str().expect("a file")),
+        "{listed}"
+    );
+    plugin.assert_fails_with(
+        &["list-snapshots", "--pvc", "misspelt"],
+        "there is no PersistentVolumeClaim",
     );
 
     assert!(

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use tests::{Options, Resource, TestEnv, image, kubectl, source_path, wait_for};
 
-use crate::backup::own_address;
+use crate::backup::{PLACEHOLDER, key_pair, own_address};
 use crate::bad_days::{apply, block, run, wait_reason};
 use crate::s3;
 use crate::secure::secret_value;
@@ -150,8 +150,10 @@ fn the_production_sample_serves_another_namespace_under_admission_policies() {
         ),
     );
 
+    let recipient = key_pair(&env, "backup-private-key");
     let adapt = |text: &str| {
         text.replace("three-servers", NAME)
+            .replace(PLACEHOLDER, &recipient)
             .replace(".default.svc", &format!(".{namespace}.svc"))
             .replace("=default", &format!("={namespace}"))
             .replace("namespace shop", &format!("namespace {shop}"))

@@ -245,7 +245,7 @@ fn a_new_cluster_is_secured_and_rotates_its_keys_without_restarts() {
 
     // A snapshot uses HTTPS and the token from the Secret.
     env.claim("keep");
-    let to = json!({"cluster": "c", "destination": {"pvc": {"claimName": "keep"}}});
+    let to = json!({"cluster": "c", "destination": {"pvc": {"claimName": "keep"}}, "encryption": {"disabled": true}});
     env.make(Resource::SNAPSHOTS, "ConsulSnapshot", "now", &to);
     env.wait_phase_of(Resource::SNAPSHOTS, "now", "Completed");
 

@@ -110,8 +110,7 @@ pub(super) fn restore(keys: usize) -> [Row; 2] {
     fill(env.kube.address(), &path, "large/", 0..keys);
 
     env.claim("keep");
-    let spec =
-        json!({"cluster": "c", "destination": {"pvc": {"claimName": "keep", "path": "consul"}}});
+    let spec = json!({"cluster": "c", "destination": {"pvc": {"claimName": "keep", "path": "consul"}}, "encryption": {"disabled": true}});
     let begun = Instant::now();
     env.make(Resource::SNAPSHOTS, "ConsulSnapshot", "large", &spec);
     env.wait_phase_of(Resource::SNAPSHOTS, "large", "Completed");
