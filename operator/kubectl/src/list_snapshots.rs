@@ -243,7 +243,7 @@ async fn output(context: &KubeContext, name: &str) -> anyhow::Result<String> {
 
 #[cfg(test)]
 mod tests {
-    use clap::{Args as _, FromArgMatches as _};
+    use clap::FromArgMatches as _;
     use http::{Request, Response};
     use kube::Client;
     use kube::client::Body;

@@ -146,7 +146,8 @@ async fn a_cluster_that_owes_its_restore_retries_without_a_limit_until_it_is_acc
     }
     assert!(scene.arguments()[2].contains("//demo-server.prod.svc"));
 
-    scene.platform.world().change("restoreFrom", Value::Null);
+    scene.platform.world().edit("consulclusters", "demo")["status"]["restored"] =
+        json!({"phase": "Completed"});
     let status = reconcile(&scene, &name).await;
     assert_eq!(condition(&status, "Stalled"), "True Superseded");
 }
