@@ -1,28 +1,21 @@
 //! `agent snapshot`: saves, restores and inspects snapshots of the cluster state. A snapshot is a file or, as
 //! `s3://BUCKET/KEY`, an object in S3-compatible storage.
 
-use bytes::Bytes;
+use std::path::Path;
+
 use clap::{Args, Subcommand};
-use sha2::{Digest as _, Sha256};
 
 use super::help::{CONNECTION, Example as _};
 use super::{CommandResult, Failure, Io, Line};
-use agent_client::archive::{self, About};
-use agent_consul_snapshot::unwrap_own;
-use agent_data_dir::consul_snapshot;
-use agent_state::Store;
-use error::Error;
+use agent_backup::s3::{self, Retries};
+use agent_backup::{Error, Location};
 
 mod agent;
 mod decode;
-mod error;
 mod inspect;
-mod location;
 mod prefix;
 pub(super) mod report;
 mod restore;
-mod retry;
-mod s3;
 mod save;
 
 #[derive(Subcommand)]
@@ -73,6 +66,21 @@ struct S3Flags {
     aws_s3_path_style: Option<bool>,
 }
 
+impl S3Flags {
+    fn settings(&self) -> s3::Settings {
+        s3::Settings {
+            endpoint: self.aws_s3_endpoint.clone(),
+            region: self.aws_s3_region.clone(),
+            path_style: self.aws_s3_path_style,
+        }
+    }
+
+    /// Parses a location, without sending a request.
+    fn location(&self, text: &str, retries: Retries, io: &Io<'_>) -> Result<Location, Error> {
+        Location::new(text, &self.settings(), io.env, retries)
+    }
+}
+
 /// Server-side encryption of the objects that a command writes to S3.
 #[derive(Debug, Args)]
 struct EncryptionFlags {
@@ -89,13 +97,15 @@ struct EncryptionFlags {
 
 impl EncryptionFlags {
     /// The encryption that the flags ask for.
-    fn read(&self) -> Result<Option<s3::Encryption>, Error> {
+    fn read(&self) -> Result<Option<s3::Encryption>, Failure> {
         let is_key = |key: &str| {
             (1..=2048).contains(&key.len()) && key.bytes().all(|byte| byte.is_ascii_graphic())
         };
         match (self.aws_s3_enable_kms, &self.aws_s3_kms_key) {
-            (Some(false), Some(_)) => Err(Error::KmsKeyWithoutKms),
-            (_, Some(key)) if !is_key(key) => Err(Error::InvalidKmsKey),
+            (Some(false), Some(_)) => Err(Failure::Usage(
+"-aws-s3-kms-key contradicts -aws-s3-enable-kms=false: remove one of them".into())),
+            (_, Some(key)) if !is_key(key) => Err(Failure::Usage(
+"-aws-s3-kms-key must be the ID, alias or ARN of a key: 1 to 2048 characters without spaces".into())),
             (Some(true), key) | (None, key @ Some(_)) => Ok(Some(s3::Encryption::Kms(key.clone()))),
             _ => Ok(crate::flags::on(self.aws_s3_server_side_encryption)
                 .then_some(s3::Encryption::Aes256)),
@@ -114,6 +124,11 @@ pub(super) async fn run(command: Command, line: &Line<'_>, io: &mut Io<'_>) -> C
     }
 }
 
+/// How long S3 requests are retried: for longer in a job, which passes `-report`.
+fn retries(report: Option<&Path>) -> Retries {
+    report.map_or(Retries::COMMAND, |_| Retries::JOB)
+}
+
 /// The only positional argument.
 fn one_file(files: &[String]) -> Result<&str, Failure> {
     match files {
@@ -124,29 +139,4 @@ fn one_file(files: &[String]) -> Result<&str, Failure> {
             Err(Failure::Usage(text))
         }
     }
-}
-
-/// The SHA-256 checksum in hexadecimal.
-fn sha256(bytes: &[u8]) -> String {
-    let digest = Sha256::digest(bytes);
-    digest.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-/// Decodes a snapshot and the state in it. A snapshot that decodes can be restored.
-fn decode(bytes: &Bytes) -> Result<(About, Store), Error> {
-    let bytes = &unwrap_own(bytes, agent_env::bounded_file::snapshot_bytes_max())?;
-    if consul_snapshot::is_archive(bytes) {
-        let snapshot = consul_snapshot::read(bytes)?;
-        return Ok((snapshot.about, snapshot.store));
-    }
-    let (about, state) = archive::read(bytes)?;
-    let store = Store::decode(&state).map_err(Error::State)?;
-    Ok((about, store))
-}
-
-/// Runs slow work on a blocking thread, so that the snapshot agent can keep renewing its session.
-async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, Error> + Send + 'static,
-) -> Result<T, Error> {
-    tokio::task::spawn_blocking(work).await?
 }

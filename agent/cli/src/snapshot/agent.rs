@@ -1,7 +1,6 @@
 //! `agent snapshot agent`: saves snapshots at an interval. If several instances run, only the lock holder saves.
 
 mod settings;
-mod storage;
 
 use std::cell::RefCell;
 use std::path::Path;
@@ -15,12 +14,12 @@ use crate::api::flag_or_variable;
 use crate::child_process::StopSignals;
 use crate::lock::{AcquireError, Leadership};
 use crate::{CommandResult, Failure, Io, Line};
+use agent_backup::{SaveError, Storage, sha256};
 use agent_client::api::{self, Request};
 use agent_client::{Client, Error};
 use agent_env::bounded_file::snapshot_bytes_max;
 use agent_types::duration::print;
 pub(super) use settings::Settings;
-use storage::{SaveError, Storage};
 
 /// Timeouts for the download of a snapshot, and for other requests.
 const DOWNLOAD_TIME_MAX: Duration = Duration::from_secs(600);
@@ -77,13 +76,12 @@ pub(super) async fn run(flags: Settings, line: &Line<'_>, io: &mut Io<'_>) -> Co
     }
 
     let client = settings.api.client(io)?;
-    let mut storage =
-        Storage::new(&settings, io).map_err(Failure::because("Error opening the storage"))?;
+    let mut storage = settings.storage(io)?;
     let host = rustix::system::uname()
         .nodename()
         .to_string_lossy()
         .into_owned();
-    let place = super::sha256(format!("{host} {}", storage.place()).as_bytes());
+    let place = sha256(format!("{host} {}", storage.place()).as_bytes());
     let agent = SnapshotAgent {
         id: format!("{}:{}", settings.service, &place[..8]),
         settings,

@@ -5,9 +5,10 @@ use std::io::{BufWriter, Write as _};
 use clap::Args;
 use serde_json::json;
 
-use super::location::Location;
-use super::{S3_HELP, S3Flags, decode, one_file};
+use super::{S3_HELP, S3Flags, one_file};
 use crate::{CommandResult, Failure, Io};
+use agent_backup::decode;
+use agent_backup::s3::Retries;
 
 /// Prints each row of a snapshot saved by consulcluster or by Consul as a line of JSON, with Type and Data. The output
 /// contains tokens and private keys. Needs no running agent.
@@ -24,7 +25,9 @@ pub(crate) struct Flags {
 /// Runs the command.
 pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     let opening = "Error opening snapshot file";
-    let location = Location::new(one_file(&flags.file)?, &flags.s3, false, io);
+    let location = flags
+        .s3
+        .location(one_file(&flags.file)?, Retries::COMMAND, io);
     let bytes = location
         .map_err(Failure::because(opening))?
         .read_any()

@@ -6,10 +6,11 @@ use bytes::Bytes;
 use clap::Args;
 use serde_json::json;
 
-use super::location::Location;
-use super::{Error, LEFT_OUT, S3_HELP, S3Flags, decode, one_file};
+use super::{LEFT_OUT, S3_HELP, S3Flags, one_file};
 use crate::ignored::{self, Rule};
 use crate::{CommandResult, Failure, Io, Line, escape, table};
+use agent_backup::s3::Retries;
+use agent_backup::{Error, decode};
 use agent_client::archive::About;
 use agent_consul_snapshot::{LeftOutItem, unwrap_own};
 use agent_data_dir::consul_snapshot;
@@ -82,7 +83,10 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
     )?;
     let file = one_file(&flags.file)?;
     let opening = "Error opening snapshot file";
-    let location = Location::new(file, &flags.s3, false, io).map_err(Failure::because(opening))?;
+    let location = flags
+        .s3
+        .location(file, Retries::COMMAND, io)
+        .map_err(Failure::because(opening))?;
     let bytes = location
         .read_any()
         .await

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use clap::Args;
 
-use super::location::Location;
 use super::report::{self, Report};
-use super::{LEFT_OUT, S3_HELP, S3Flags, decode, one_file, retry, sha256};
+use super::{LEFT_OUT, S3_HELP, S3Flags, one_file, retries};
 use crate::api::{ApiFlags, ServerFlags};
 use crate::ignored::{self, Rule};
 use crate::{CommandResult, Failure, Io, Line, escape, flags};
+use agent_backup::{decode, send_until_accepted, sha256};
 use agent_client::api;
 use agent_consul_snapshot::{SERVER_MEMORY_VARIABLE, lack_of_memory};
 use agent_data_dir::consul_snapshot::RestoreReport;
@@ -60,8 +60,10 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
 async fn restore(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
     let file = one_file(&flags.file)?;
     let opening = "Error opening snapshot file";
-    let is_job = flags.report.is_some();
-    let location = Location::new(file, &flags.s3, is_job, io).map_err(Failure::because(opening))?;
+    let location = flags
+        .s3
+        .location(file, retries(flags.report.as_deref()), io)
+        .map_err(Failure::because(opening))?;
     let bytes = match flags.prefix {
         Some(_) => location.read_any().await,
         None => location.read().await,
@@ -102,7 +104,7 @@ async fn restore(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
     let client = flags.api.client(io)?.with_timeout(TIME_MAX);
     let request = api::snapshot::restore(bytes).params(flags.server.params());
     let send = || client.response_to(&request);
-    let response = retry::send_until_accepted(flags.report.is_some(), send)
+    let response = send_until_accepted(flags.report.is_some(), send)
         .await
         .map_err(Failure::because(failed))?;
     let response = response.success().map_err(Failure::because(failed))?;

@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 
-use super::location::{LeftOver, Location};
 use super::report::{self, Report};
-use super::{EncryptionFlags, Error, S3_HELP, S3Flags, one_file, retry};
+use super::{EncryptionFlags, S3_HELP, S3Flags, one_file, retries};
 use crate::api::{ApiFlags, ServerFlags};
 use crate::{CommandResult, Failure, Io, flags};
+use agent_backup::s3::Retries;
+use agent_backup::{LeftOver, Location, send_until_accepted};
 use agent_client::{api, archive};
 use agent_data_dir::consul_snapshot;
 use agent_env::bounded_file::snapshot_bytes_max;
@@ -63,16 +64,16 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
 async fn save(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
     let file = &*file_name(flags, io).await?;
     let failed = "Error saving snapshot";
-    let location = |text: &str, is_job: bool, io: &Io<'_>| {
-        Location::new(text, &flags.s3, is_job, io).map_err(Failure::because(failed))
+    let location = |text: &str, retries: Retries, io: &Io<'_>| {
+        flags
+            .s3
+            .location(text, retries, io)
+            .map_err(Failure::because(failed))
     };
 
     // All arguments are checked before the download.
-    let mut target = location(file, flags.report.is_some(), io)?;
-    let encryption = flags
-        .encryption
-        .read()
-        .map_err(|error| Failure::Usage(error.to_string()))?;
+    let mut target = location(file, retries(flags.report.as_deref()), io)?;
+    let encryption = flags.encryption.read()?;
     if let Location::Object { s3, .. } = &mut target {
         s3.encryption = encryption;
     } else if encryption.is_some() {
@@ -89,7 +90,7 @@ async fn save(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
             return Err(Failure::Usage(text));
         }
         // Use the short retry time for deletions even in a job, because the next job deletes any snapshots that remain.
-        let mut old = location(text, false, io)?;
+        let mut old = location(text, Retries::COMMAND, io)?;
         old.share_credentials(&target);
         older.push((text, old));
     }
@@ -99,10 +100,9 @@ async fn save(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
         .with_timeout(TIME_MAX)
         .with_answer_bytes_max(snapshot_bytes_max());
     let request = api::snapshot::save().params(flags.server.params());
-    let response =
-        retry::send_until_accepted(flags.report.is_some(), || client.response_to(&request))
-            .await
-            .map_err(Failure::because(failed))?;
+    let response = send_until_accepted(flags.report.is_some(), || client.response_to(&request))
+        .await
+        .map_err(Failure::because(failed))?;
     let response = response.success().map_err(Failure::because(failed))?;
     // A Consul snapshot is verified later, by converting it after it has been written.
     if !consul_snapshot::is_archive(&response.body) {
@@ -146,9 +146,9 @@ async fn save(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
             continue;
         }
         let deleted = if location.is_same(&target) {
-            Err(Error::DeletesNewSnapshot)
+            Err("it is the new snapshot".to_owned())
         } else {
-            location.delete().await
+            location.delete().await.map_err(|error| error.to_string())
         };
         match deleted {
             Ok(()) => {
@@ -159,7 +159,7 @@ async fn save(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
             // delete.
             Err(error) => {
                 io.fail(format!("Error deleting {text}: {error}"));
-                report.add_not_deleted(text, &error.to_string());
+                report.add_not_deleted(text, &error);
             }
         }
     }

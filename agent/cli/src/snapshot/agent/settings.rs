@@ -9,6 +9,8 @@ use crate::api::{ApiFlags, ServerFlags};
 use crate::document_file::DocumentFile;
 use crate::snapshot::{EncryptionFlags, S3_HELP, S3Flags};
 use crate::{Failure, Io, flags};
+use agent_backup::s3::{Retries, S3};
+use agent_backup::{Destination, Policy, Storage};
 use agent_types::duration::GoDuration;
 
 /// Each key of the block `snapshot_agent`, and the equivalent flag.
@@ -80,7 +82,7 @@ pub(crate) struct Settings {
     pub(super) interval: GoDuration,
     /// Number of snapshots to keep; 0 keeps all
     #[arg(long, default_value_t = 30)]
-    pub(super) retain: usize,
+    retain: usize,
     /// Key of the lock
     #[arg(long, default_value = "consul-snapshot/lock")]
     pub(super) lock_key: String,
@@ -95,26 +97,26 @@ pub(crate) struct Settings {
     pub(super) deregister_after: GoDuration,
     /// Directory for the snapshots [default: the current one]
     #[arg(long)]
-    pub(super) local_path: Option<String>,
+    local_path: Option<String>,
     /// Bucket for the snapshots, instead of a directory
     #[arg(long)]
-    pub(super) aws_s3_bucket: Option<String>,
+    aws_s3_bucket: Option<String>,
     /// Prefix of the snapshots' keys in the bucket
     #[arg(long, default_value = "consul-snapshot")]
-    pub(super) aws_s3_key_prefix: String,
+    aws_s3_key_prefix: String,
     /// Same as -aws-s3-path-style
     #[arg(long)]
     aws_s3_force_path_style: Option<bool>,
     /// Access key [environment: AWS_ACCESS_KEY_ID]
     #[arg(long)]
-    pub(super) aws_access_key_id: Option<String>,
+    aws_access_key_id: Option<String>,
     /// Secret access key [environment: AWS_SECRET_ACCESS_KEY]
     #[arg(long)]
-    pub(super) aws_secret_access_key: Option<String>,
+    aws_secret_access_key: Option<String>,
     #[command(flatten)]
-    pub(super) s3: S3Flags,
+    s3: S3Flags,
     #[command(flatten)]
-    pub(super) encryption: EncryptionFlags,
+    encryption: EncryptionFlags,
 }
 
 impl Settings {
@@ -237,6 +239,49 @@ impl Settings {
             .filter(|is_forced| *is_forced);
         settings.s3.aws_s3_path_style = settings.s3.aws_s3_path_style.or(forced);
         Ok(settings)
+    }
+
+    /// Creates the storage, without sending a request.
+    pub(super) fn storage(&self, io: &Io<'_>) -> Result<Storage, Failure> {
+        let policy = Policy {
+            retain: self.retain,
+            interval: self.interval.0,
+            lock_key: self.lock_key.clone(),
+            service: self.service.clone(),
+        };
+        Ok(Storage::new(self.destination(io)?, policy))
+    }
+
+    fn destination(&self, io: &Io<'_>) -> Result<Destination, Failure> {
+        let encryption = self.encryption.read()?;
+        let Some(bucket) = &self.aws_s3_bucket else {
+            if encryption.is_some() {
+                return Err(Failure::Usage(
+                    "Server-side encryption does not apply to a directory: set -aws-s3-bucket"
+                        .into(),
+                ));
+            }
+            let path = self.local_path.as_deref().unwrap_or(".");
+            return Ok(Destination::Directory(path.into()));
+        };
+
+        let env = |name: &str| match name {
+            "AWS_ACCESS_KEY_ID" => self.aws_access_key_id.clone().or_else(|| (io.env)(name)),
+            "AWS_SECRET_ACCESS_KEY" => self
+                .aws_secret_access_key
+                .clone()
+                .or_else(|| (io.env)(name)),
+            // `AWS_S3_ENDPOINT` is the name that Consul's snapshot agent uses.
+            "AWS_ENDPOINT_URL_S3" => [name, "AWS_ENDPOINT_URL", "AWS_S3_ENDPOINT"]
+                .into_iter()
+                .find_map(|name| agent_cloud::variable(io.env, name)),
+            _ => (io.env)(name),
+        };
+        let failed = "Error opening the storage";
+        let mut s3 = S3::new(bucket, &self.s3.settings(), &env, Retries::COMMAND)
+            .map_err(Failure::because(failed))?;
+        s3.encryption = encryption;
+        Destination::in_bucket(s3, &self.aws_s3_key_prefix).map_err(Failure::because(failed))
     }
 }
 

@@ -12,11 +12,10 @@ use md5::{Digest as _, Md5};
 use rusty_s3::{Bucket, Credentials, S3Action, UrlStyle};
 use url::Url;
 
-use super::S3Flags;
 use agent_client::escape_path;
 use agent_cloud::aws::amazon;
 use agent_cloud::aws::credentials::{self, Provider, Purpose};
-pub(super) use agent_cloud::retries::Retries;
+pub use agent_cloud::retries::Retries;
 use agent_cloud::retries::after;
 use agent_cloud::transport::{Answer, Headers, NoAnswer, TIME_MAX, Transport};
 use agent_env::RealNet;
@@ -27,7 +26,8 @@ const MESSAGE_CHARS_MAX: usize = 300;
 
 /// Why S3 cannot be used, or a request has failed.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Error {
+#[expect(missing_docs, reason = "each message says what its variant is")]
+pub enum Error {
     #[error(transparent)]
     Credentials(#[from] credentials::Error),
     /// `reason` is the message of the URL parser or of `rusty-s3`.
@@ -42,9 +42,20 @@ pub(super) enum Error {
     Refused { explanation: String, attempts: u32 },
 }
 
+/// How to reach the S3 server. A missing value is taken from the environment.
+#[derive(Debug, Default)]
+pub struct Settings {
+    /// URL of the server.
+    pub endpoint: Option<String>,
+    /// Region of the bucket.
+    pub region: Option<String>,
+    /// Whether the bucket name is in the path of URLs instead of the host.
+    pub path_style: Option<bool>,
+}
+
 /// Server-side encryption of an object.
 #[derive(Clone)]
-pub(super) enum Encryption {
+pub enum Encryption {
     /// Encryption with keys that S3 manages.
     Aes256,
     /// Encryption with the given KMS key, or with the default KMS key.
@@ -65,7 +76,7 @@ impl Encryption {
 
 /// A bucket and the credentials for it.
 #[derive(Clone)]
-pub(super) struct S3 {
+pub struct S3 {
     bucket: Bucket,
     credentials: Arc<Provider>,
     endpoint: String,
@@ -73,32 +84,35 @@ pub(super) struct S3 {
     retries: Retries,
     /// The encryption to request on every write. That includes copies, because a copy does not inherit the encryption of its
     /// source.
-    pub(super) encryption: Option<Encryption>,
+    pub encryption: Option<Encryption>,
 }
 
 impl S3 {
-    /// Reads the settings from flags and environment variables; flags take precedence. Sends nothing.
-    pub(super) fn new(
+    /// Completes the settings from environment variables. Sends nothing.
+    ///
+    /// # Errors
+    /// The endpoint is invalid, or there are no credentials.
+    pub fn new(
         bucket: &str,
-        flags: &S3Flags,
+        settings: &Settings,
         env: &dyn Fn(&str) -> Option<String>,
         retries: Retries,
     ) -> Result<Self, Error> {
         let env = |name: &str| agent_cloud::variable(env, name);
-        let region = flags.aws_s3_region.clone().or_else(|| env("AWS_REGION"));
+        let region = settings.region.clone().or_else(|| env("AWS_REGION"));
         let region = region.or_else(|| env("AWS_DEFAULT_REGION"));
         let region = region.unwrap_or_else(|| "us-east-1".to_owned());
         let transport = Transport::new(Arc::new(RealNet), &env);
         let credentials = Provider::new(&env, &region, &transport, Purpose::Snapshots)?;
 
-        let given = flags
-            .aws_s3_endpoint
+        let given = settings
+            .endpoint
             .clone()
             .or_else(|| env("AWS_ENDPOINT_URL_S3"))
             .or_else(|| env("AWS_ENDPOINT_URL"));
         // Use path style for a bucket name with a dot, because Amazon's certificates do not cover such host names.
         let in_path = given.is_some() || bucket.contains('.');
-        let style = if flags.aws_s3_path_style.unwrap_or(in_path) {
+        let style = if settings.path_style.unwrap_or(in_path) {
             UrlStyle::Path
         } else {
             UrlStyle::VirtualHost
@@ -125,22 +139,22 @@ impl S3 {
     }
 
     /// Shares another client's credentials, so that an IAM role's credentials are fetched only once.
-    pub(super) fn share_credentials(&mut self, other: &S3) {
+    pub(crate) fn share_credentials(&mut self, other: &S3) {
         self.credentials = Arc::clone(&other.credentials);
     }
 
     /// The `s3://` location of an object, for display.
-    pub(super) fn url(&self, key: &str) -> String {
+    pub(crate) fn url(&self, key: &str) -> String {
         format!("s3://{}/{key}", self.bucket.name())
     }
 
     /// The URL that requests for an object go to.
-    pub(super) fn address(&self, key: &str) -> Url {
+    pub(crate) fn address(&self, key: &str) -> Url {
         self.bucket.object_url(key)
     }
 
     /// Rejects a key or prefix in which `..` would escape the bucket once it is part of a URL.
-    pub(super) fn check_key(&self, key: &str) -> Result<(), Error> {
+    pub(crate) fn check_key(&self, key: &str) -> Result<(), Error> {
         if self
             .address(key)
             .path()
@@ -152,7 +166,7 @@ impl S3 {
     }
 
     /// Gets an object.
-    pub(super) async fn get(&self, key: &str) -> Result<Bytes, Error> {
+    pub(crate) async fn get(&self, key: &str) -> Result<Bytes, Error> {
         let sign = |keys: &Credentials| signed(self.bucket.get_object(Some(keys), key), &[]);
         let answer = self.send(Method::GET, sign, &[], Bytes::new()).await?;
         match answer.status {
@@ -162,7 +176,7 @@ impl S3 {
     }
 
     /// Lists the names of the objects directly below `prefix`, without the prefix. XML escapes in names are not decoded.
-    pub(super) async fn names(&self, prefix: &str) -> Result<Vec<String>, Error> {
+    pub(crate) async fn names(&self, prefix: &str) -> Result<Vec<String>, Error> {
         let mut names = Vec::new();
         let mut next: Option<String> = None;
         loop {
@@ -196,7 +210,7 @@ impl S3 {
     }
 
     /// Whether an object exists. Also false if the credentials do not permit the request.
-    pub(super) async fn exists(&self, key: &str) -> Result<bool, Error> {
+    pub(crate) async fn exists(&self, key: &str) -> Result<bool, Error> {
         let sign = |keys: &Credentials| signed(self.bucket.head_object(Some(keys), key), &[]);
         let answer = self.send(Method::HEAD, sign, &[], Bytes::new()).await?;
         if answer.status.is_server_error() {
@@ -207,24 +221,24 @@ impl S3 {
     }
 
     /// Creates or replaces an object.
-    pub(super) async fn put(&self, key: &str, body: Bytes) -> Result<(), Error> {
+    pub(crate) async fn put(&self, key: &str, body: Bytes) -> Result<(), Error> {
         self.write(key, &[], body, &[]).await.map(drop)
     }
 
     /// Creates or replaces an object. False if the credentials do not allow it.
-    pub(super) async fn put_if_allowed(&self, key: &str, body: Bytes) -> Result<bool, Error> {
+    pub(crate) async fn put_if_allowed(&self, key: &str, body: Bytes) -> Result<bool, Error> {
         self.write(key, &[], body, &[StatusCode::FORBIDDEN]).await
     }
 
     /// Creates an object if it does not exist. False if it exists, or if the server does not support conditional writes.
-    pub(super) async fn create(&self, key: &str, body: Bytes) -> Result<bool, Error> {
+    pub(crate) async fn create(&self, key: &str, body: Bytes) -> Result<bool, Error> {
         let headers = [("if-none-match", "*".to_owned())];
         let not_done = [StatusCode::PRECONDITION_FAILED, StatusCode::NOT_IMPLEMENTED];
         self.write(key, &headers, body, &not_done).await
     }
 
     /// Copies an object within the bucket. An object at the new key is replaced as a whole.
-    pub(super) async fn copy(&self, from: &str, to: &str) -> Result<(), Error> {
+    pub(crate) async fn copy(&self, from: &str, to: &str) -> Result<(), Error> {
         let source = format!("{}/{}", self.bucket.name(), escape_path(from));
         let headers = [("x-amz-copy-source", source)];
         self.write(to, &headers, Bytes::new(), &[]).await.map(drop)
@@ -255,7 +269,7 @@ impl S3 {
     }
 
     /// Deletes an object. A missing object is not an error.
-    pub(super) async fn delete(&self, key: &str) -> Result<(), Error> {
+    pub(crate) async fn delete(&self, key: &str) -> Result<(), Error> {
         let sign = |keys: &Credentials| signed(self.bucket.delete_object(Some(keys), key), &[]);
         let answer = self.send(Method::DELETE, sign, &[], Bytes::new()).await?;
         let gone =
@@ -381,22 +395,22 @@ mod tests {
     use super::*;
     use agent_testing::{ScriptedAnswer, ScriptedServer};
 
-    fn s3(flags: &S3Flags, env: &[(&str, &str)]) -> Result<S3, Error> {
+    fn s3(settings: &Settings, env: &[(&str, &str)]) -> Result<S3, Error> {
         let find = |name: &str| {
             let found = env.iter().find(|(known, _)| *known == name);
             found.map(|(_, value)| (*value).to_owned())
         };
-        S3::new("bucket", flags, &find, Retries::COMMAND)
+        S3::new("bucket", settings, &find, Retries::COMMAND)
     }
 
     /// A client of a mock server that returns `answers`. The client retries immediately.
     async fn scripted(answers: &[ScriptedAnswer]) -> (S3, ScriptedServer) {
         let server = ScriptedServer::start(answers).await;
-        let flags = S3Flags {
-            aws_s3_endpoint: Some(format!("http://{}", server.address)),
-            ..S3Flags::default()
+        let settings = Settings {
+            endpoint: Some(format!("http://{}", server.address)),
+            ..Settings::default()
         };
-        let mut s3 = s3(&flags, &KEYS).expect("usable");
+        let mut s3 = s3(&settings, &KEYS).expect("usable");
         s3.retries.first_pause = Duration::from_millis(1);
         (s3, server)
     }
@@ -412,27 +426,30 @@ mod tests {
 
     #[test]
     fn errors_name_the_missing_or_invalid_setting() {
-        let flags = S3Flags::default();
-        let said = s3(&flags, &[]).err().expect("no key").to_string();
+        let settings = Settings::default();
+        let said = s3(&settings, &[]).err().expect("no key").to_string();
         assert!(said.starts_with("AWS_ACCESS_KEY_ID is not set"), "{said}");
-        let said = s3(&flags, &KEYS[..1]).err().expect("no secret").to_string();
+        let said = s3(&settings, &KEYS[..1])
+            .err()
+            .expect("no secret")
+            .to_string();
         assert!(
             said.starts_with("AWS_SECRET_ACCESS_KEY is not set"),
             "{said}"
         );
         for wrong in ["minio:9000/x", "ftp://minio", "nothing"] {
-            let flags = S3Flags {
-                aws_s3_endpoint: Some(wrong.into()),
-                ..S3Flags::default()
+            let settings = Settings {
+                endpoint: Some(wrong.into()),
+                ..Settings::default()
             };
-            let said = s3(&flags, &KEYS).err().expect(wrong).to_string();
+            let said = s3(&settings, &KEYS).err().expect(wrong).to_string();
             assert!(said.contains(wrong), "{said}");
         }
     }
 
     #[tokio::test]
     async fn amazon_uses_virtual_host_urls_and_other_endpoints_use_path_style() {
-        let amazon = s3(&S3Flags::default(), &KEYS).expect("usable");
+        let amazon = s3(&Settings::default(), &KEYS).expect("usable");
         let url = amazon.bucket.object_url("a/b");
         assert_eq!(
             url.as_str(),
@@ -444,18 +461,18 @@ mod tests {
             KEYS[1],
             ("AWS_ENDPOINT_URL", "\u{feff}http://minio:9000\n"),
         ];
-        let other = s3(&S3Flags::default(), &env).expect("usable");
+        let other = s3(&Settings::default(), &env).expect("usable");
         assert_eq!(access_key(&other).await, "a");
         let url = other.bucket.object_url("a/b");
         assert_eq!(url.as_str(), "http://minio:9000/bucket/a/b");
         // Ignore `AWS_S3_ENDPOINT` here: Consul's snapshot agent reads it, but other programs use it for other servers.
         let foreign = [KEYS[0], KEYS[1], ("AWS_S3_ENDPOINT", "minio")];
         assert_eq!(
-            s3(&S3Flags::default(), &foreign).expect("usable").endpoint,
+            s3(&Settings::default(), &foreign).expect("usable").endpoint,
             amazon.endpoint
         );
         let china = [KEYS[0], KEYS[1], ("AWS_DEFAULT_REGION", "cn-north-1")];
-        let china = s3(&S3Flags::default(), &china).expect("usable");
+        let china = s3(&Settings::default(), &china).expect("usable");
         assert_eq!(china.endpoint, "https://s3.cn-north-1.amazonaws.com.cn");
     }
 
@@ -476,20 +493,20 @@ mod tests {
             let found = KEYS.iter().find(|(known, _)| *known == name);
             found.map(|(_, value)| format!("\u{feff}{value}\r\n"))
         };
-        let client = |flags: &S3Flags| {
-            let s3 = S3::new("backups.example.org", flags, &find, Retries::COMMAND);
+        let client = |settings: &Settings| {
+            let s3 = S3::new("backups.example.org", settings, &find, Retries::COMMAND);
             s3.expect("usable")
         };
-        let usual = client(&S3Flags::default());
+        let usual = client(&Settings::default());
         let key = access_key(&usual).await;
         assert_eq!(key, "a", "the byte order mark and CRLF are stripped");
         assert_eq!(
             usual.bucket.object_url("a").as_str(),
             "https://s3.us-east-1.amazonaws.com/backups.example.org/a"
         );
-        let asked = S3Flags {
-            aws_s3_path_style: Some(false),
-            ..S3Flags::default()
+        let asked = Settings {
+            path_style: Some(false),
+            ..Settings::default()
         };
         let url = client(&asked).bucket.object_url("a");
         assert!(url.as_str().starts_with("https://backups.example.org.s3."));
@@ -502,13 +519,13 @@ mod tests {
         let new = r#"{"AccessKeyId": "NEW", "SecretAccessKey": "b", "Token": "t2", "Expiration": "2999-02-03T04:05:06Z"}"#;
         let source = ScriptedServer::start(&[(200, old), (200, new)]).await;
         let server = ScriptedServer::start(&[(503, ""), (200, ""), (403, REFUSED)]).await;
-        let flags = S3Flags {
-            aws_s3_endpoint: Some(format!("http://{}", server.address)),
-            ..S3Flags::default()
+        let settings = Settings {
+            endpoint: Some(format!("http://{}", server.address)),
+            ..Settings::default()
         };
         let uri = format!("http://{}/", source.address);
         let mut s3 = s3(
-            &flags,
+            &settings,
             &[("AWS_CONTAINER_CREDENTIALS_FULL_URI", uri.as_str())],
         )
         .expect("usable");
@@ -591,7 +608,7 @@ mod tests {
 
     #[test]
     fn s3_errors_suggest_a_fix() {
-        let s3 = s3(&S3Flags::default(), &KEYS).expect("usable");
+        let s3 = s3(&Settings::default(), &KEYS).expect("usable");
         let refused = |status: u16, body: &str| {
             let answer = Answer {
                 status: StatusCode::from_u16(status).expect("a status"),

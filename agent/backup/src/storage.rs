@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,98 +12,68 @@ use jiff::Timestamp;
 use sha2::{Digest as _, Sha256};
 use uuid::Uuid;
 
-use super::settings::Settings;
-use crate::Io;
-use crate::snapshot::location::Location;
-use crate::snapshot::s3::{Retries, S3};
-use crate::snapshot::{Error, blocking, decode};
+use crate::{Destination, Error, Location, blocking, decode};
 
-/// Where snapshots are kept, and how many.
-pub(super) struct Storage {
-    place: Place,
-    retain: usize,
-    interval: Duration,
+/// Which snapshots a snapshot agent saves and keeps.
+pub struct Policy {
+    /// Number of snapshots to keep; 0 keeps all.
+    pub retain: usize,
+    /// Time between two snapshots.
+    pub interval: Duration,
+    /// The lock of the snapshot agents. A change of this key does not trigger a new snapshot.
+    pub lock_key: String,
+    /// The service of the snapshot agents. A change of this service does not trigger a new snapshot.
+    pub service: String,
+}
+
+/// The snapshots of a snapshot agent.
+pub struct Storage {
+    destination: Destination,
+    policy: Policy,
     /// The cluster ID of each snapshot that was read, by snapshot number; `None` if the snapshot is damaged.
     clusters: BTreeMap<u64, Option<Uuid>>,
-    /// The lock key and the service name that the snapshot agents themselves use. Changes to that key or service do not trigger a
-    /// new snapshot.
-    own: (String, String),
     /// The number in the name of the newest snapshot, and the digest of its contents.
     newest: Option<(u64, Vec<u8>)>,
 }
 
 /// Why a save has failed.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum SaveError {
+pub enum SaveError {
     /// Nothing was stored, so the save should be retried soon.
     #[error(transparent)]
     NotStored(Error),
     /// The snapshot is stored, but cannot be read back. It is not retried early, because that would only fill the storage.
     #[error(transparent)]
     Unverified(Error),
-    /// The snapshot is good, but the rotation has failed. `saved` describes the successful part.
+    /// The snapshot is good, but the rotation has failed.
     #[error("{saved}, but {source}")]
-    Rotation { saved: String, source: Box<Error> },
-}
-
-enum Place {
-    Directory(PathBuf),
-    /// A bucket and a key prefix, which is empty or ends in a slash.
-    Bucket(Box<S3>, String),
+    Rotation {
+        /// Describes the successful part.
+        saved: String,
+        /// The last failure.
+        source: Box<Error>,
+    },
 }
 
 impl Storage {
-    /// Creates the storage from the settings, without sending a request.
-    pub(super) fn new(settings: &Settings, io: &Io<'_>) -> Result<Self, Error> {
-        let env = |name: &str| match name {
-            "AWS_ACCESS_KEY_ID" => settings
-                .aws_access_key_id
-                .clone()
-                .or_else(|| (io.env)(name)),
-            "AWS_SECRET_ACCESS_KEY" => settings
-                .aws_secret_access_key
-                .clone()
-                .or_else(|| (io.env)(name)),
-            // `AWS_S3_ENDPOINT` is the name that Consul's snapshot agent uses.
-            "AWS_ENDPOINT_URL_S3" => [name, "AWS_ENDPOINT_URL", "AWS_S3_ENDPOINT"]
-                .into_iter()
-                .find_map(|name| agent_cloud::variable(io.env, name)),
-            _ => (io.env)(name),
-        };
-        let encryption = settings.encryption.read()?;
-        let place = match &settings.aws_s3_bucket {
-            None if encryption.is_some() => return Err(Error::EncryptionWithoutBucket),
-            None => Place::Directory(settings.local_path.as_deref().unwrap_or(".").into()),
-            Some(bucket) => {
-                let mut s3 = S3::new(bucket, &settings.s3, &env, Retries::COMMAND)?;
-                s3.encryption = encryption;
-                let prefix = format!("{}/", settings.aws_s3_key_prefix.trim_end_matches('/'));
-                let prefix = prefix.trim_start_matches('/');
-                s3.check_key(prefix)?;
-                Place::Bucket(Box::new(s3), prefix.to_owned())
-            }
-        };
-        Ok(Self {
-            place,
-            retain: settings.retain,
-            interval: settings.interval.0,
+    /// Creates the storage, without sending a request.
+    pub fn new(destination: Destination, policy: Policy) -> Self {
+        Self {
+            destination,
+            policy,
             clusters: BTreeMap::new(),
-            own: (settings.lock_key.clone(), settings.service.clone()),
             newest: None,
-        })
+        }
     }
 
     /// The directory or S3 prefix, for display.
-    pub(super) fn place(&self) -> String {
-        match &self.place {
-            Place::Directory(path) => path.display().to_string(),
-            Place::Bucket(s3, prefix) => s3.url(prefix),
-        }
+    pub fn place(&self) -> String {
+        self.destination.to_string()
     }
 
     /// Saves a snapshot unless the newest one has the same contents, and deletes old snapshots. Returns a description of what it
     /// did.
-    pub(super) async fn save(&mut self, bytes: Bytes) -> Result<String, SaveError> {
+    pub async fn save(&mut self, bytes: Bytes) -> Result<String, SaveError> {
         let (cluster, digest) = self
             .digest(bytes.clone())
             .await
@@ -134,7 +103,9 @@ impl Storage {
                 let now = u64::try_from(Timestamp::now().as_nanosecond()).unwrap_or(0);
                 // If the newest number is a time in the future, add a whole interval to it. Rotation would count snapshots that
                 // are closer together as one.
-                let step = u64::try_from(self.interval.as_nanos()).unwrap_or(0).max(1);
+                let step = u64::try_from(self.policy.interval.as_nanos())
+                    .unwrap_or(0)
+                    .max(1);
                 let number = last
                     .filter(|last| *last >= now)
                     .map_or(now, |last| last.saturating_add(step));
@@ -177,7 +148,7 @@ impl Storage {
     async fn rotate(&mut self, cluster: Uuid, numbers: &[u64]) -> Result<usize, Error> {
         self.clusters
             .retain(|number, _| numbers.binary_search(number).is_ok());
-        if expired(numbers, self.retain, self.interval).is_empty() {
+        if expired(numbers, self.policy.retain, self.policy.interval).is_empty() {
             return Ok(0);
         }
         let mut own = Vec::new();
@@ -193,7 +164,7 @@ impl Storage {
                 }
             }
         }
-        for &old in expired(&own, self.retain, self.interval) {
+        for &old in expired(&own, self.policy.retain, self.policy.interval) {
             if let Err(error) = self.location(old).delete().await {
                 failure = Some(Error::NotDeleted {
                     name: name(old),
@@ -221,9 +192,9 @@ impl Storage {
 
     /// The numbers of the snapshots, ascending.
     async fn list(&self) -> Result<Vec<u64>, Error> {
-        let names = match &self.place {
-            Place::Bucket(s3, prefix) => s3.names(prefix).await?,
-            Place::Directory(path) => {
+        let names = match &self.destination {
+            Destination::Bucket(s3, prefix) => s3.names(prefix).await?,
+            Destination::Directory(path) => {
                 let entries = std::fs::create_dir_all(path).and_then(|()| std::fs::read_dir(path));
                 let entries = entries.map_err(|source| Error::Directory {
                     path: path.clone(),
@@ -249,18 +220,13 @@ impl Storage {
     }
 
     fn location(&self, number: u64) -> Location {
-        match &self.place {
-            Place::Directory(path) => Location::File(path.join(name(number))),
-            Place::Bucket(s3, prefix) => Location::Object {
-                s3: s3.clone(),
-                key: format!("{prefix}{}", name(number)),
-            },
-        }
+        self.destination.location(&name(number))
     }
 
     /// The snapshot's cluster ID, and a digest of the rows whose changes justify a new snapshot.
     async fn digest(&self, bytes: Bytes) -> Result<(Uuid, Vec<u8>), Error> {
-        let (lock_key, service) = self.own.clone();
+        let lock_key = self.policy.lock_key.clone();
+        let service = self.policy.service.clone();
         blocking(move || {
             let (_, store) = decode(&bytes)?;
             let cluster = store.cluster_id().unwrap_or_default();

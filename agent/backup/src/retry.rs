@@ -20,7 +20,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 ///
 /// # Errors
 /// The error of the last attempt.
-pub(super) async fn send_until_accepted<F>(
+pub async fn send_until_accepted<F>(
     is_job: bool,
     mut send: impl FnMut() -> F,
 ) -> Result<Response, Error>

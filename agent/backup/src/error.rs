@@ -1,4 +1,4 @@
-//! Errors of the commands that read, write and delete snapshots.
+//! Errors of reading, writing and deleting snapshots.
 
 use std::io;
 use std::path::PathBuf;
@@ -11,17 +11,10 @@ use agent_state::DecodeError;
 
 /// Why a snapshot cannot be read, written or deleted.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Error {
+#[expect(missing_docs, reason = "each message says what its variant is")]
+pub enum Error {
     #[error("invalid S3 location {0:?}: expected s3://BUCKET/KEY")]
     InvalidLocation(String),
-    #[error("-aws-s3-kms-key contradicts -aws-s3-enable-kms=false: remove one of them")]
-    KmsKeyWithoutKms,
-    #[error(
-        "-aws-s3-kms-key must be the ID, alias or ARN of a key: 1 to 2048 characters without spaces"
-    )]
-    InvalidKmsKey,
-    #[error("server-side encryption does not apply to a directory: set -aws-s3-bucket")]
-    EncryptionWithoutBucket,
 
     #[error(transparent)]
     Download(#[from] agent_client::Error),
@@ -54,7 +47,4 @@ pub(super) enum Error {
     NotRead { name: String, source: Box<Error> },
     #[error("{name} was not deleted: {source}")]
     NotDeleted { name: String, source: Box<Error> },
-    /// The flag `-delete` refers to the snapshot that was just saved.
-    #[error("it is the new snapshot")]
-    DeletesNewSnapshot,
 }

@@ -8,8 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::s3::{self, Retries, S3};
-use super::{Error, S3Flags, blocking, decode, sha256};
-use crate::Io;
+use super::{Error, blocking, decode, sha256};
 use agent_client::archive::{self, About};
 use agent_env::{OsRandom, Random as _, UnfinishedFile, bounded_file};
 use agent_raft::snapshot::{self, SnapshotFile};
@@ -22,22 +21,34 @@ enum Address {
 }
 
 /// A location that can be read and written.
-pub(super) enum Location {
+pub enum Location {
+    /// A local file.
     File(PathBuf),
-    Object { s3: Box<S3>, key: String },
+    /// An object in S3.
+    Object {
+        /// The bucket.
+        s3: Box<S3>,
+        /// The key in the bucket.
+        key: String,
+    },
 }
 
 /// A snapshot that was written and read back.
-pub(super) struct Written {
-    pub(super) about: About,
-    pub(super) sha256: String,
-    pub(super) left_over: Option<LeftOver>,
+pub struct Written {
+    /// Its metadata.
+    pub about: About,
+    /// The checksum of the file.
+    pub sha256: String,
+    /// A temporary object that remains.
+    pub left_over: Option<LeftOver>,
 }
 
 /// A temporary object that could not be deleted.
-pub(super) struct LeftOver {
-    pub(super) url: String,
-    pub(super) error: s3::Error,
+pub struct LeftOver {
+    /// Its location.
+    pub url: String,
+    /// Why the deletion failed.
+    pub error: s3::Error,
 }
 
 /// Parses `s3://BUCKET/KEY`, or else the path of a file. Pure.
@@ -82,22 +93,17 @@ fn archive_of(path: &Path) -> std::io::Result<Bytes> {
 }
 
 impl Location {
-    /// Parses a location and the S3 settings, without sending a request. With `is_job`, S3 requests are retried for longer.
-    pub(super) fn new(
+    /// Parses a location and the S3 settings, without sending a request.
+    pub fn new(
         text: &str,
-        flags: &S3Flags,
-        is_job: bool,
-        io: &Io<'_>,
+        settings: &s3::Settings,
+        env: &dyn Fn(&str) -> Option<String>,
+        retries: Retries,
     ) -> Result<Self, Error> {
         match parse(text)? {
             Address::File(path) => Ok(Location::File(path)),
             Address::Object { bucket, key } => {
-                let retries = if is_job {
-                    Retries::JOB
-                } else {
-                    Retries::COMMAND
-                };
-                let s3 = Box::new(S3::new(&bucket, flags, io.env, retries)?);
+                let s3 = Box::new(S3::new(&bucket, settings, env, retries)?);
                 s3.check_key(&key)?;
                 Ok(Location::Object { s3, key })
             }
@@ -105,14 +111,14 @@ impl Location {
     }
 
     /// Uses the credentials of another location, if both are in S3.
-    pub(super) fn share_credentials(&mut self, other: &Self) {
+    pub fn share_credentials(&mut self, other: &Self) {
         if let (Location::Object { s3, .. }, Location::Object { s3: other, .. }) = (self, other) {
             s3.share_credentials(other);
         }
     }
 
     /// Like [`Location::read`], but also accepts a Raft snapshot from a server's data directory.
-    pub(super) async fn read_any(&self) -> Result<Bytes, Error> {
+    pub async fn read_any(&self) -> Result<Bytes, Error> {
         match self {
             Location::File(path) if is_of_server(path) => Ok(archive_of(path)?),
             _ => self.read().await,
@@ -120,7 +126,7 @@ impl Location {
     }
 
     /// Reads the whole snapshot.
-    pub(super) async fn read(&self) -> Result<Bytes, Error> {
+    pub async fn read(&self) -> Result<Bytes, Error> {
         match self {
             Location::File(path) => {
                 let path = path.clone();
@@ -136,11 +142,7 @@ impl Location {
 
     /// Writes a snapshot and reads it back, to verify that it can be restored from this location. An existing snapshot is
     /// replaced only after the verification.
-    pub(super) async fn write_verified(
-        &self,
-        bytes: Bytes,
-        folders: bool,
-    ) -> Result<Written, Error> {
+    pub async fn write_verified(&self, bytes: Bytes, folders: bool) -> Result<Written, Error> {
         let wanted = sha256(&bytes);
         let (about, left_over) = match self {
             Location::File(path) => {
@@ -165,7 +167,7 @@ impl Location {
     }
 
     /// Whether deleting this location would delete `other`, which exists.
-    pub(super) fn is_same(&self, other: &Self) -> bool {
+    pub fn is_same(&self, other: &Self) -> bool {
         match (self, other) {
             (Location::File(path), Location::File(other)) => {
                 !path.is_symlink()
@@ -184,7 +186,7 @@ impl Location {
     }
 
     /// Deletes the snapshot. A missing snapshot is not an error.
-    pub(super) async fn delete(&self) -> Result<(), Error> {
+    pub async fn delete(&self) -> Result<(), Error> {
         match self {
             Location::File(path) => {
                 // Also remove the temporary file, which exists only if a command was killed.
