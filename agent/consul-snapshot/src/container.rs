@@ -15,6 +15,18 @@ use agent_types::archive::About;
 /// The `Version` in the metadata. Consul does not know this version, so it refuses the restore before replacing its state.
 const VERSION: u32 = 1001;
 
+/// Number of bytes that [`read_start`] extracts. They hold the header of this project's format and the first row.
+const START_BYTES: u64 = 512;
+
+/// What the first bytes of a container show.
+#[derive(Debug)]
+pub enum Start {
+    /// The metadata of a snapshot of Consul.
+    Consul(About),
+    /// The first bytes of a snapshot of this project.
+    Own(Vec<u8>),
+}
+
 /// Puts the pieces of a snapshot of this project into Consul's container.
 ///
 /// # Errors
@@ -52,7 +64,7 @@ pub fn wrap(about: &About, pieces: &[Bytes]) -> io::Result<Vec<u8>> {
 /// # Errors
 /// When the container is truncated, damaged or holds more than `bytes_max`.
 pub fn unwrap_own(bytes: &Bytes, bytes_max: usize) -> Result<Bytes, Error> {
-    if !is_archive(bytes) || version(bytes) != Some(VERSION) {
+    if !is_archive(bytes) || !matches!(read_start(bytes), Some(Start::Own(_))) {
         return Ok(bytes.clone());
     }
     let mut inside = Vec::new();
@@ -62,11 +74,21 @@ pub fn unwrap_own(bytes: &Bytes, bytes_max: usize) -> Result<Bytes, Error> {
     Ok(inside.into())
 }
 
-/// The `Version` in the first file of a container.
-fn version(bytes: &[u8]) -> Option<u32> {
-    let mut files = tar::Archive::new(GzDecoder::new(bytes).take(2 * TEXT_BYTES_MAX));
-    let first = files.entries().ok()?.next()?.ok()?;
-    Some(serde_json::from_reader::<_, About>(first).ok()?.version)
+/// Reads the first bytes of a container, without verifying them. `None` if they are not those of a container.
+pub fn read_start(first: &[u8]) -> Option<Start> {
+    let mut files = tar::Archive::new(GzDecoder::new(first).take(2 * TEXT_BYTES_MAX));
+    let mut files = files.entries().ok()?;
+    let about: About = serde_json::from_reader(files.next()?.ok()?).ok()?;
+    if about.version != VERSION {
+        return Some(Start::Consul(about));
+    }
+
+    let mut inside = Vec::new();
+    if let Some(Ok(state)) = files.next() {
+        // If the container ends early, whoever reads the extracted bytes reports that.
+        let _ = state.take(START_BYTES).read_to_end(&mut inside);
+    }
+    Some(Start::Own(inside))
 }
 
 /// Reads pieces one after the other.

@@ -14,7 +14,7 @@ mod tests;
 mod value;
 
 pub use archive::{Error, STATE_BYTES_MAX, is_archive};
-pub use container::{unwrap_own, wrap};
+pub use container::{Start, read_start, unwrap_own, wrap};
 pub use convert::{Converted, convert, convert_with};
 pub use left_out::{LeftOut, LeftOutItem};
 pub use memory::{SERVER_MEMORY_VARIABLE, lack_of_memory};

@@ -472,6 +472,16 @@ impl Store {
         decoder.finish(keys)
     }
 
+    /// Reads the [`Store::cluster_id`] from the first bytes that [`Store::encode`] wrote. It needs less than 256 bytes.
+    ///
+    /// # Errors
+    /// When the bytes are too few, damaged or from a newer version.
+    pub fn decode_cluster_id(first: &[u8]) -> Result<Option<Uuid>, DecodeError> {
+        let mut decoder = snapshot::Decoder::default();
+        decoder.push(first)?;
+        decoder.cluster_id()
+    }
+
     /// Row count and encoded bytes of each kind of row, largest first, for `snapshot inspect`.
     pub fn sizes(&self) -> Vec<(&'static str, usize, usize)> {
         snapshot::sizes(&self.tables)

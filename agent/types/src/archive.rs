@@ -26,6 +26,8 @@ const HEADER_BYTES_MAX: usize = 64 << 10;
 /// Format version.
 const VERSION: u32 = 1;
 
+const CUT: Error = Error::Damaged("it ends too early");
+
 /// The metadata of a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -53,6 +55,28 @@ impl About {
             term,
             version: VERSION,
         }
+    }
+
+    /// When the snapshot was taken, in milliseconds since the Unix epoch. Consul's IDs have the same form as ours.
+    pub fn unix_ms(&self) -> Option<u64> {
+        self.id.splitn(3, '-').nth(2)?.parse().ok()
+    }
+}
+
+/// The header at the start of a snapshot file.
+#[derive(Debug)]
+pub struct Start {
+    /// The metadata.
+    pub about: About,
+    /// Size of the header, which is the offset of the state.
+    pub header_bytes: usize,
+}
+
+impl Start {
+    /// The size that the whole file must have.
+    pub fn file_bytes(&self) -> u64 {
+        let frame_bytes = self.header_bytes + size_of::<u32>();
+        self.about.size.saturating_add(frame_bytes as u64)
     }
 }
 
@@ -104,49 +128,51 @@ pub fn check_start(first: &[u8]) -> Result<(), Error> {
     is_known.then_some(()).ok_or(Error::Foreign)
 }
 
-/// Checks a snapshot file and splits it into metadata and state. The state is not decoded.
+/// Reads the header from the first bytes of a snapshot file.
 ///
 /// # Errors
-/// When the file is not a snapshot, or is damaged.
-pub fn read(bytes: &Bytes) -> Result<(About, Bytes), Error> {
-    if bytes.starts_with(&GZIP) {
+/// When the file is not a snapshot, or its header is damaged.
+pub fn read_start(first: &[u8]) -> Result<Start, Error> {
+    if first.starts_with(&GZIP) {
         return Err(Error::OfConsul);
     }
-    if !bytes.starts_with(&MAGIC) {
-        return Err(Error::Foreign);
-    }
-
-    let cut = Error::Damaged("it ends too early");
-    let Some((body, crc)) = bytes.split_last_chunk::<4>() else {
-        return Err(cut);
-    };
-    let Some((len, rest)) = body.get(MAGIC.len()..).and_then(<[u8]>::split_first_chunk) else {
-        return Err(cut);
-    };
+    let rest = first.strip_prefix(&MAGIC).ok_or(Error::Foreign)?;
+    let (len, rest) = rest.split_first_chunk().ok_or(CUT)?;
     let len = u32::from_le_bytes(*len) as usize;
     if len > HEADER_BYTES_MAX {
-        return Err(cut);
+        return Err(CUT);
     }
-    let Some(json) = rest.get(..len) else {
-        return Err(cut);
-    };
 
-    let about = serde_json::from_slice::<About>(json)
+    let about = serde_json::from_slice::<About>(rest.get(..len).ok_or(CUT)?)
         .map_err(|_| Error::Damaged("its header cannot be read"))?;
     if about.version != VERSION {
         return Err(Error::Version {
             found: about.version,
         });
     }
+    Ok(Start {
+        about,
+        header_bytes: MAGIC.len() + size_of::<u32>() + len,
+    })
+}
 
+/// Checks a snapshot file and splits it into metadata and state. The state is not decoded.
+///
+/// # Errors
+/// When the file is not a snapshot, or is damaged.
+pub fn read(bytes: &Bytes) -> Result<(About, Bytes), Error> {
+    let start = read_start(bytes)?;
+    let (body, crc) = bytes.split_last_chunk().ok_or(CUT)?;
+    if body.len() < start.header_bytes {
+        return Err(CUT);
+    }
     if crc32c::crc32c(body) != u32::from_le_bytes(*crc) {
         return Err(Error::Damaged("checksum mismatch"));
     }
-    let state = bytes.slice(MAGIC.len() + 4 + len..body.len());
-    if state.len() as u64 != about.size {
+    if bytes.len() as u64 != start.file_bytes() {
         return Err(Error::Damaged("length mismatch"));
     }
-    Ok((about, state))
+    Ok((start.about, bytes.slice(start.header_bytes..body.len())))
 }
 
 #[cfg(test)]

@@ -490,6 +490,12 @@ impl Decoder {
         }
     }
 
+    /// The cluster id, which is in the first row.
+    pub(super) fn cluster_id(&self) -> Result<Option<Uuid>, DecodeError> {
+        let state = self.rows.state.first().ok_or(CUT)?;
+        Ok(state.cluster_id.map(|(id, _)| id))
+    }
+
     /// Removes and returns the KV entries that were decoded since the last call.
     pub(super) fn take_entries(&mut self) -> Vec<KvEntry> {
         std::mem::take(&mut self.rows.entries)

@@ -28,12 +28,10 @@ pub(super) struct Position {
 impl Position {
     /// The position at which a snapshot was taken. A snapshot without a timestamp is treated as new.
     pub(super) fn of(about: &About, store: &Store) -> Self {
-        // Consul's IDs have the same form as ours: `TERM-INDEX-MILLISECONDS`.
-        let taken = about.id.splitn(3, '-').nth(2);
         Self {
             cluster: store.cluster_id(),
             index: store.state_index(),
-            unix_ms: taken.and_then(|ms| ms.parse().ok()).unwrap_or(u64::MAX),
+            unix_ms: about.unix_ms().unwrap_or(u64::MAX),
         }
     }
 }
