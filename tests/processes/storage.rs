@@ -2,6 +2,7 @@
 
 mod damage;
 mod full_disk;
+mod key_pair;
 mod kill9;
 mod raft_recovery;
 mod restore;

@@ -1,9 +1,12 @@
 //! A place that holds many snapshots: a directory, or a prefix in a bucket.
 
-use std::fmt;
-use std::path::PathBuf;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::{fmt, fs};
 
-use crate::s3::S3;
+use jiff::Timestamp;
+
+use crate::s3::{self, Retries, S3};
 use crate::{Error, Location};
 
 /// A directory or an S3 prefix.
@@ -14,7 +17,45 @@ pub enum Destination {
     Bucket(Box<S3>, String),
 }
 
+/// A file or an object in a destination.
+#[derive(Debug)]
+pub(crate) struct File {
+    /// The name without directory or prefix.
+    pub(crate) name: String,
+    /// Size in bytes.
+    pub(crate) size: u64,
+    pub(crate) modified: Option<Timestamp>,
+}
+
 impl Destination {
+    /// Whether an argument names a destination, and not one snapshot.
+    pub fn is_named_by(text: &str) -> bool {
+        match text.strip_prefix("s3://") {
+            Some(rest) => rest.ends_with('/') || !rest.contains('/'),
+            None => text.ends_with('/') || Path::new(text).is_dir(),
+        }
+    }
+
+    /// Parses `s3://BUCKET/PREFIX/`, or else the path of a directory. Sends nothing.
+    ///
+    /// # Errors
+    /// The text or the S3 settings are invalid.
+    pub fn new(
+        text: &str,
+        settings: &s3::Settings,
+        env: &dyn Fn(&str) -> Option<String>,
+        retries: Retries,
+    ) -> Result<Self, Error> {
+        let Some(rest) = text.strip_prefix("s3://") else {
+            return Ok(Self::Directory(text.into()));
+        };
+        let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
+        if bucket.is_empty() {
+            return Err(Error::InvalidDestination(text.to_owned()));
+        }
+        Self::in_bucket(S3::new(bucket, settings, env, retries)?, prefix)
+    }
+
     /// A prefix in a bucket. Sends nothing.
     ///
     /// # Errors
@@ -36,6 +77,19 @@ impl Destination {
             },
         }
     }
+
+    /// The files directly in the destination, ordered by name.
+    pub(crate) async fn files(&self) -> Result<Vec<File>, Error> {
+        let mut files = match self {
+            Self::Bucket(s3, prefix) => s3.files(prefix).await?,
+            Self::Directory(path) => regular_files(path).map_err(|source| Error::Directory {
+                path: path.clone(),
+                source,
+            })?,
+        };
+        files.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+        Ok(files)
+    }
 }
 
 impl fmt::Display for Destination {
@@ -45,4 +99,25 @@ impl fmt::Display for Destination {
             Self::Bucket(s3, prefix) => s3.url(prefix).fmt(f),
         }
     }
+}
+
+fn regular_files(directory: &Path) -> io::Result<Vec<File>> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(directory)? {
+        let entry = entry?;
+        // A link that cannot be followed is listed, so that reading it reports the error.
+        let metadata = match fs::metadata(entry.path()).or_else(|_| entry.metadata()) {
+            Ok(metadata) if metadata.is_file() || metadata.is_symlink() => metadata,
+            // A file may have been renamed or deleted meanwhile.
+            Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
+            _ => continue,
+        };
+        let modified = metadata.modified().ok();
+        files.push(File {
+            name: entry.file_name().to_string_lossy().into_owned(),
+            size: metadata.len(),
+            modified: modified.and_then(|time| time.try_into().ok()),
+        });
+    }
+    Ok(files)
 }

@@ -3,6 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
+use hyper::StatusCode;
 use tokio::task::JoinError;
 
 use super::s3;
@@ -15,6 +16,20 @@ use agent_state::DecodeError;
 pub enum Error {
     #[error("invalid S3 location {0:?}: expected s3://BUCKET/KEY")]
     InvalidLocation(String),
+    #[error("invalid destination {0:?}: expected a directory or s3://BUCKET/PREFIX/")]
+    InvalidDestination(String),
+    #[error("{place} holds more than {max} files: delete old ones, or name the file to restore")]
+    TooManyFiles { place: String, max: usize },
+    #[error(
+        "snapshots hold all tokens and the CA's private key: to encrypt them, give -recipient a public key from 'agent snapshot keygen', or else give -no-encryption"
+    )]
+    EncryptionNotChosen,
+    #[error(
+        "the snapshot is encrypted: give its private key with -private-key FILE, or on Kubernetes with privateKeySecret"
+    )]
+    NoPrivateKey,
+    #[error(transparent)]
+    Encryption(#[from] agent_encryption::Error),
 
     #[error(transparent)]
     Download(#[from] agent_client::Error),
@@ -47,4 +62,17 @@ pub enum Error {
     NotRead { name: String, source: Box<Error> },
     #[error("{name} was not deleted: {source}")]
     NotDeleted { name: String, source: Box<Error> },
+}
+
+impl Error {
+    /// Whether a read failed for a reason that may not apply to other files, such as a permission or an archived object.
+    pub(crate) fn concerns_one_file(&self) -> bool {
+        match self {
+            Self::File(_) => true,
+            Self::S3(s3::Error::Refused { status, .. }) => {
+                matches!(*status, StatusCode::FORBIDDEN | StatusCode::NOT_FOUND)
+            }
+            _ => false,
+        }
+    }
 }

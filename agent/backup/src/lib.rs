@@ -1,17 +1,24 @@
 //! Snapshots in files and in S3-compatible storage. The commands parse flags, call this crate and print.
+//!
+//! A writer downloads a snapshot, checks it as a [`Verified`] and stores it at a [`Location`]. A [`Destination`] holds many
+//! snapshots: [`Storage`] rotates them, and a [`Listing`] describes them and chooses the newest.
 
 mod contents;
 mod destination;
 mod error;
+mod listing;
 mod location;
 mod retry;
 pub mod s3;
 mod storage;
 
-pub use contents::{decode, sha256};
+pub use contents::{
+    DOWNLOAD_TIME_MAX, Encryption, Verified, decode, decrypt, download_client, sha256,
+};
 pub use destination::Destination;
 pub use error::Error;
-pub use location::{LeftOver, Location, Written};
+pub use listing::{Entry, Listing, NoNewest, State, time};
+pub use location::{LeftOver, Location, Written, read_file};
 pub use retry::send_until_accepted;
 pub use storage::{Policy, SaveError, Storage};
 

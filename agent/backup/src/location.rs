@@ -1,17 +1,21 @@
 //! The location of a snapshot: a file, or an object in S3-compatible storage.
 
-use std::fs;
 use std::io::{ErrorKind, Read as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::{fmt, fs};
 
 use bytes::Bytes;
 
 use super::s3::{self, Retries, S3};
-use super::{Error, blocking, decode, sha256};
+use super::{Encryption, Error, Verified, blocking, sha256};
 use agent_client::archive::{self, About};
+use agent_encryption::is_encrypted;
 use agent_env::{OsRandom, Random as _, UnfinishedFile, bounded_file};
 use agent_raft::snapshot::{self, SnapshotFile};
+
+/// What the name of a temporary file or object has after the final name.
+const UNVERIFIED: &str = ".unverified";
 
 /// A parsed location.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -37,6 +41,8 @@ pub enum Location {
 pub struct Written {
     /// Its metadata.
     pub about: About,
+    /// The size of the file in bytes.
+    pub size: usize,
     /// The checksum of the file.
     pub sha256: String,
     /// A temporary object that remains.
@@ -65,6 +71,30 @@ fn parse(text: &str) -> Result<Address, Error> {
         }
         _ => Err(Error::InvalidLocation(text.to_owned())),
     }
+}
+
+/// Whether a name is that of a file that was not verified yet, or that a killed writer has left. Pure.
+pub(crate) fn is_temporary(name: &str) -> bool {
+    name.rsplit_once(UNVERIFIED).is_some_and(|(_, rest)| {
+        let is_id = |id: &str| uuid::Uuid::try_parse(id).is_ok();
+        rest.is_empty() || rest.strip_prefix('-').is_some_and(is_id)
+    })
+}
+
+/// Reads a whole snapshot file, plain or encrypted.
+///
+/// # Errors
+/// The file cannot be read, or is too large.
+pub fn read_file(path: &Path) -> Result<Bytes, Error> {
+    Ok(bounded_file::read_snapshot(path, check_start)?.into())
+}
+
+/// Checks that a file starts like a plain or an encrypted snapshot.
+fn check_start(first: &[u8]) -> Result<(), archive::Error> {
+    if is_encrypted(first) {
+        return Ok(());
+    }
+    archive::check_start(first)
 }
 
 /// Whether a file is a Raft snapshot from a server's data directory. Does not read from a pipe, which would consume its data.
@@ -130,37 +160,65 @@ impl Location {
         match self {
             Location::File(path) => {
                 let path = path.clone();
-                blocking(move || {
-                    let read = bounded_file::read_snapshot(&path, archive::check_start)?;
-                    Ok(Bytes::from(read))
-                })
-                .await
+                blocking(move || read_file(&path)).await
             }
             Location::Object { s3, key } => Ok(s3.get(key).await?),
         }
     }
 
-    /// Writes a snapshot and reads it back, to verify that it can be restored from this location. An existing snapshot is
-    /// replaced only after the verification.
-    pub async fn write_verified(&self, bytes: Bytes, folders: bool) -> Result<Written, Error> {
+    /// Reads up to `bytes` from the start of a file that is not empty.
+    pub(crate) async fn read_start(&self, bytes: usize) -> Result<Vec<u8>, Error> {
+        match self {
+            Location::File(path) => {
+                let path = path.clone();
+                blocking(move || {
+                    let mut first = Vec::new();
+                    let file = fs::File::open(path)?;
+                    file.take(bytes as u64).read_to_end(&mut first)?;
+                    Ok(first)
+                })
+                .await
+            }
+            Location::Object { s3, key } => Ok(s3.get_start(key, bytes).await?.into()),
+        }
+    }
+
+    /// Creates the parent directories of a file. An object needs none.
+    pub fn make_folders(&self) -> Result<(), Error> {
+        if let Location::File(path) = self
+            && let Some(folder) = path.parent()
+        {
+            fs::create_dir_all(folder).map_err(|source| Error::Directory {
+                path: folder.to_owned(),
+                source,
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Writes a snapshot, reads it back and compares the checksums, which needs no private key. An existing snapshot is replaced
+    /// only after that.
+    pub async fn write(
+        &self,
+        snapshot: Verified,
+        encryption: &Encryption,
+    ) -> Result<Written, Error> {
+        let encryption = encryption.clone();
+        let (about, bytes) = blocking(move || snapshot.into_file(&encryption)).await?;
+        let size = bytes.len();
         let wanted = sha256(&bytes);
-        let (about, left_over) = match self {
+        let left_over = match self {
             Location::File(path) => {
                 let path = path.clone();
                 let wanted = wanted.clone();
-                (
-                    blocking(move || write_file(&path, bytes, &wanted, folders)).await?,
-                    None,
-                )
+                blocking(move || write_file(&path, bytes, &wanted)).await?;
+                None
             }
-            Location::Object { s3, key } => {
-                let shared = bytes.clone();
-                let about = blocking(move || Ok(decode(&shared)?.0)).await?;
-                (about, write_object(s3, key, bytes, &wanted).await?)
-            }
+            Location::Object { s3, key } => write_object(s3, key, bytes, &wanted).await?,
         };
         Ok(Written {
             about,
+            size,
             sha256: wanted,
             left_over,
         })
@@ -201,12 +259,16 @@ impl Location {
     }
 }
 
-fn verify(found: &Bytes, wanted: &str) -> Result<About, Error> {
-    check_sum(found, wanted)?;
-    decode(found).map(|(about, _)| about)
+impl fmt::Display for Location {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Location::File(path) => path.display().fmt(f),
+            Location::Object { s3, key } => s3.url(key).fmt(f),
+        }
+    }
 }
 
-fn check_sum(found: &Bytes, wanted: &str) -> Result<(), Error> {
+fn check_sum(found: &[u8], wanted: &str) -> Result<(), Error> {
     if sha256(found) == wanted {
         Ok(())
     } else {
@@ -228,7 +290,7 @@ async fn write_object(
     if !s3.exists(key).await? && s3.create(key, bytes.clone()).await? {
         return check_in_place(s3, key, wanted).await.map(|()| None);
     }
-    let other = format!("{key}.unverified-{}", OsRandom.uuid().simple());
+    let other = format!("{key}{UNVERIFIED}-{}", OsRandom.uuid().simple());
     let written = s3.put_if_allowed(&other, bytes.clone()).await;
     if matches!(written, Ok(false)) {
         // The credentials only allow writing `key`, so write it directly.
@@ -266,26 +328,20 @@ async fn check_in_place(s3: &S3, key: &str, wanted: &str) -> Result<(), Error> {
 }
 
 /// Writes and verifies a temporary file, then renames it, so that the file is never incomplete.
-fn write_file(path: &Path, bytes: Bytes, wanted: &str, folders: bool) -> Result<About, Error> {
-    if folders && let Some(folder) = path.parent() {
-        fs::create_dir_all(folder).map_err(|source| Error::Directory {
-            path: folder.to_owned(),
-            source,
-        })?;
-    }
+fn write_file(path: &Path, bytes: Bytes, wanted: &str) -> Result<(), Error> {
     // `UnfinishedFile` is created with restricted permissions, because the state contains the CA's private key.
     let mut unfinished = UnfinishedFile::create(path)?;
     unfinished.write(&bytes)?;
     drop(bytes);
-    let found = fs::read(UnfinishedFile::name(path))?;
-    let about = verify(&found.into(), wanted)?;
-    unfinished.finish()?;
-    Ok(about)
+    // Read with the limit of a restore, so that a file that is too large for it is not called verified.
+    check_sum(&read_file(&UnfinishedFile::name(path))?, wanted)?;
+    Ok(unfinished.finish()?)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::decode;
 
     #[tokio::test]
     async fn raft_snapshot_from_a_data_directory_can_be_decoded() {
@@ -342,23 +398,27 @@ mod tests {
     }
 
     #[test]
+    fn snapshot_whose_state_cannot_be_decoded_is_not_verified() {
+        // The archive has a valid checksum.
+        let bytes = archive::write(&About::new(1, 2, 3, 4), vec![Bytes::from("none")]).concat();
+        assert!(matches!(Verified::new(bytes.into()), Err(Error::State(_))));
+    }
+
+    #[test]
     fn written_snapshot_that_fails_verification_leaves_no_file() {
         let folder = tempfile::tempdir().expect("a folder");
-        let path = folder.path().join("new/x.snap");
-        // An archive with a valid checksum, whose state cannot be decoded.
-        let about = About::new(1, 2, 3, 4);
-        let bytes = agent_client::archive::write(&about, vec![Bytes::from("none")]).concat();
-        let bytes = Bytes::from(bytes);
-        let wanted = sha256(&bytes);
-        let missing = write_file(&path, bytes.clone(), &wanted, false)
-            .expect_err("no folder")
-            .to_string();
-        assert!(missing.contains("No such file"), "{missing}");
-        let said = write_file(&path, bytes, &wanted, true)
-            .expect_err("no state")
-            .to_string();
-        assert!(said.contains("cannot be read"), "{said}");
-        let left = fs::read_dir(path.parent().expect("a folder")).expect("readable");
+        let path = folder.path().join("x.snap");
+        let written = write_file(&path, Bytes::from("found"), &sha256(b"wanted"));
+        assert!(matches!(written, Err(Error::Checksum)));
+        let left = fs::read_dir(folder.path()).expect("readable");
         assert_eq!(left.count(), 0, "nothing is left of it");
+    }
+
+    #[test]
+    fn temporary_files_and_objects_are_recognized_by_name() {
+        let file = UnfinishedFile::name(Path::new("x.snap"));
+        assert!(is_temporary(&file.to_string_lossy()));
+        assert!(is_temporary(&format!("x.snap.unverified-{:032x}", 7)));
+        assert!(!is_temporary("x.unverified-by-me.snap"));
     }
 }

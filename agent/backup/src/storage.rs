@@ -2,6 +2,9 @@
 //!
 //! Rotation must never delete a good snapshot early, whatever fails. It therefore counts and deletes only snapshots that can be
 //! read and that belong to this cluster. If restarts have saved several snapshots within one interval, they count as one.
+//!
+//! A snapshot agent has no private key. Of an encrypted file that another process wrote, it can check only the header and the
+//! size. Such a file counts for the rotation, but is no reason to skip a save.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -12,7 +15,9 @@ use jiff::Timestamp;
 use sha2::{Digest as _, Sha256};
 use uuid::Uuid;
 
-use crate::{Destination, Error, Location, blocking, decode};
+use crate::destination::File;
+use crate::{Destination, Encryption, Entry, Error, Location, Verified, blocking, decode, sha256};
+use agent_encryption::{Header, is_encrypted};
 
 /// Which snapshots a snapshot agent saves and keeps.
 pub struct Policy {
@@ -24,6 +29,8 @@ pub struct Policy {
     pub lock_key: String,
     /// The service of the snapshot agents. A change of this service does not trigger a new snapshot.
     pub service: String,
+    /// `None` if the owner has not chosen.
+    pub encryption: Option<Encryption>,
 }
 
 /// The snapshots of a snapshot agent.
@@ -32,8 +39,17 @@ pub struct Storage {
     policy: Policy,
     /// The cluster ID of each snapshot that was read, by snapshot number; `None` if the snapshot is damaged.
     clusters: BTreeMap<u64, Option<Uuid>>,
-    /// The number in the name of the newest snapshot, and the digest of its contents.
-    newest: Option<(u64, Vec<u8>)>,
+    /// The last snapshot that this process has saved.
+    saved: Option<Saved>,
+}
+
+struct Saved {
+    /// The number in the name of the file.
+    number: u64,
+    /// See [`Storage::verify`].
+    digest: Vec<u8>,
+    /// The checksum of the file.
+    sha256: String,
 }
 
 /// Why a save has failed.
@@ -62,7 +78,7 @@ impl Storage {
             destination,
             policy,
             clusters: BTreeMap::new(),
-            newest: None,
+            saved: None,
         }
     }
 
@@ -71,65 +87,71 @@ impl Storage {
         self.destination.to_string()
     }
 
-    /// Saves a snapshot unless the newest one has the same contents, and deletes old snapshots. Returns a description of what it
-    /// did.
-    pub async fn save(&mut self, bytes: Bytes) -> Result<String, SaveError> {
-        let (cluster, digest) = self
-            .digest(bytes.clone())
-            .await
-            .map_err(SaveError::NotStored)?;
-        let mut numbers = self.list().await.map_err(SaveError::NotStored)?;
-        let last = numbers.last().copied();
+    /// Whether snapshots are encrypted. Without a choice of the owner, the storage continues a series of plain snapshots, because
+    /// backups that were running must not stop.
+    ///
+    /// # Errors
+    /// [`Error::EncryptionNotChosen`] if there is neither a choice nor such a series, or the destination cannot be read.
+    pub async fn encryption(&mut self) -> Result<Encryption, Error> {
+        if let Some(encryption) = &self.policy.encryption {
+            return Ok(encryption.clone());
+        }
+        if !self.holds_plain_series().await? {
+            return Err(Error::EncryptionNotChosen);
+        }
+        Ok(self.policy.encryption.insert(Encryption::Disabled).clone())
+    }
 
-        // The save may be skipped only if the newest snapshot has the same contents and is still intact. Reread that snapshot to
-        // check, unless its contents are already known to differ.
-        let differs = |last: &u64| {
-            self.newest
-                .as_ref()
-                .is_some_and(|(number, known)| number == last && *known != digest)
-        };
-        if let Some(last) = last.filter(|last| !differs(last)) {
-            let found = async { self.digest(self.location(last).read().await?).await };
-            self.newest = found.await.ok().map(|(_, digest)| (last, digest));
-            if self.newest.is_none() {
-                self.clusters.remove(&last);
+    /// Whether there are snapshots, and the newest that can be identified is not encrypted. All of them may be unreadable, for
+    /// example because a lifecycle rule has archived them.
+    async fn holds_plain_series(&self) -> Result<bool, Error> {
+        let files = self.files().await?;
+        for file in files.values().rev() {
+            match Entry::read(&self.destination, file).await? {
+                Some(entry) if entry.is_encrypted => return Ok(false),
+                Some(entry) if entry.label().is_some() => return Ok(true),
+                _ => {}
             }
         }
+        Ok(!files.is_empty())
+    }
 
-        let said = match last.filter(|last| self.newest == Some((*last, digest.clone()))) {
-            Some(last) => format!("The state has not changed since {}", name(last)),
-            None => {
-                // The new snapshot must get the highest number, even if another machine's clock is ahead.
-                let now = u64::try_from(Timestamp::now().as_nanosecond()).unwrap_or(0);
-                // If the newest number is a time in the future, add a whole interval to it. Rotation would count snapshots that
-                // are closer together as one.
-                let step = u64::try_from(self.policy.interval.as_nanos())
-                    .unwrap_or(0)
-                    .max(1);
-                let number = last
-                    .filter(|last| *last >= now)
-                    .map_or(now, |last| last.saturating_add(step));
-                let written = self.location(number).write_verified(bytes, true).await;
-                let written = written.map_err(|error| Error::NotWritten {
-                    place: self.place(),
-                    source: Box::new(error),
-                });
-                let index = match written {
-                    Ok(written) => written.about.index,
-                    Err(why) if self.list().await.is_ok_and(|all| all.contains(&number)) => {
-                        return Err(SaveError::Unverified(why));
-                    }
-                    Err(why) => return Err(SaveError::NotStored(why)),
-                };
-                self.clusters.insert(number, Some(cluster));
-                numbers.push(number);
-                self.newest = Some((number, digest));
-                format!(
-                    "Saved {} with index {index} to {}",
-                    name(number),
-                    self.place()
-                )
-            }
+    /// Saves a snapshot unless the newest one has the same contents, and deletes old snapshots. Returns a description of what it
+    /// did.
+    ///
+    /// # Errors
+    /// See [`SaveError`].
+    pub async fn save(&mut self, bytes: Bytes) -> Result<String, SaveError> {
+        let encryption = self.encryption().await.map_err(SaveError::NotStored)?;
+        let (snapshot, digest) = self.verify(bytes).await.map_err(SaveError::NotStored)?;
+        let cluster = snapshot.cluster().unwrap_or_default();
+        let files = self.files().await.map_err(SaveError::NotStored)?;
+        let mut numbers: Vec<u64> = files.into_keys().collect();
+
+        let last = numbers.last().copied();
+        let said = if let Some(last) = last
+            && self.is_current(last, &digest, &encryption).await
+        {
+            format!("The state has not changed since {}", name(last))
+        } else {
+            let number = next_number(last, Timestamp::now(), self.policy.interval);
+            let written = match self.location(number).write(snapshot, &encryption).await {
+                Ok(written) => written,
+                Err(error) => return Err(self.failed_write(number, error).await),
+            };
+            self.clusters.insert(number, Some(cluster));
+            numbers.push(number);
+            self.saved = Some(Saved {
+                number,
+                digest,
+                sha256: written.sha256,
+            });
+            let index = written.about.index;
+            format!(
+                "Saved {} with index {index} to {}",
+                name(number),
+                self.place()
+            )
         };
 
         match self.rotate(cluster, &numbers).await {
@@ -141,6 +163,46 @@ impl Storage {
                 saved: said,
                 source: Box::new(error),
             }),
+        }
+    }
+
+    /// Whether a stored snapshot has the contents with this digest, and is still intact.
+    async fn is_current(&mut self, number: u64, digest: &[u8], encryption: &Encryption) -> bool {
+        let saved = self.saved.as_ref().filter(|saved| saved.number == number);
+        let location = self.location(number);
+        match (saved, encryption) {
+            (Some(saved), _) if saved.digest != digest => false,
+            (Some(saved), _) => {
+                let Ok(found) = location.read().await else {
+                    self.clusters.remove(&number);
+                    return false;
+                };
+                let is_intact = sha256(&found) == saved.sha256;
+                if !is_intact {
+                    self.clusters.insert(number, None);
+                }
+                is_intact
+            }
+            (None, Encryption::To(_)) => false,
+            (None, Encryption::Disabled) => {
+                let found = async { self.verify(location.read().await?).await }.await;
+                if found.is_err() {
+                    self.clusters.remove(&number);
+                }
+                found.is_ok_and(|(_, found)| found == digest)
+            }
+        }
+    }
+
+    /// Classifies the error of a write by whether it has left a file.
+    async fn failed_write(&self, number: u64, error: Error) -> SaveError {
+        let error = Error::NotWritten {
+            place: self.place(),
+            source: Box::new(error),
+        };
+        match self.files().await {
+            Ok(files) if files.contains_key(&number) => SaveError::Unverified(error),
+            _ => SaveError::NotStored(error),
         }
     }
 
@@ -180,55 +242,29 @@ impl Storage {
             return Ok(*known);
         }
         let bytes = self.location(number).read().await?;
-        let found = blocking(move || {
-            Ok(decode(&bytes)
-                .ok()
-                .map(|(_, store)| store.cluster_id().unwrap_or_default()))
-        })
-        .await?;
+        let found = blocking(move || Ok(cluster_if_intact(&bytes))).await?;
         self.clusters.insert(number, found);
         Ok(found)
     }
 
-    /// The numbers of the snapshots, ascending.
-    async fn list(&self) -> Result<Vec<u64>, Error> {
-        let names = match &self.destination {
-            Destination::Bucket(s3, prefix) => s3.names(prefix).await?,
-            Destination::Directory(path) => {
-                let entries = std::fs::create_dir_all(path).and_then(|()| std::fs::read_dir(path));
-                let entries = entries.map_err(|source| Error::Directory {
-                    path: path.clone(),
-                    source,
-                })?;
-                let names = entries
-                    .flatten()
-                    .map(|entry| entry.file_name().into_string());
-                names.flatten().collect()
-            }
-        };
-        let number = |text: &String| {
-            let digits = text.strip_prefix("consul-")?.strip_suffix(".snap")?;
-            // Require at least 19 digits, to skip snapshots that users have named by date.
-            digits
-                .parse()
-                .ok()
-                .filter(|number| digits.len() >= 19 && name(*number) == *text)
-        };
-        let mut numbers: Vec<u64> = names.iter().filter_map(number).collect();
-        numbers.sort_unstable();
-        Ok(numbers)
+    /// The snapshots by number. Creates a missing directory.
+    async fn files(&self) -> Result<BTreeMap<u64, File>, Error> {
+        self.location(0).make_folders()?;
+        let files = self.destination.files().await?.into_iter();
+        let numbered = files.filter_map(|file| Some((number(&file.name)?, file)));
+        Ok(numbered.collect())
     }
 
     fn location(&self, number: u64) -> Location {
         self.destination.location(&name(number))
     }
 
-    /// The snapshot's cluster ID, and a digest of the rows whose changes justify a new snapshot.
-    async fn digest(&self, bytes: Bytes) -> Result<(Uuid, Vec<u8>), Error> {
+    /// Verifies a plain snapshot. Also returns a digest of the rows whose changes justify a new snapshot.
+    async fn verify(&self, bytes: Bytes) -> Result<(Verified, Vec<u8>), Error> {
         let lock_key = self.policy.lock_key.clone();
         let service = self.policy.service.clone();
         blocking(move || {
-            let (_, store) = decode(&bytes)?;
+            let (snapshot, store) = Verified::with_state(bytes)?;
             let cluster = store.cluster_id().unwrap_or_default();
             let mut hash = Sha256::new_with_prefix(cluster);
             let Ok(()) = store.rows_as_json(|kind, row| {
@@ -245,10 +281,31 @@ impl Storage {
                 }
                 Ok::<_, Infallible>(())
             });
-            Ok((cluster, hash.finalize().to_vec()))
+            Ok((snapshot, hash.finalize().to_vec()))
         })
         .await
     }
+}
+
+/// The cluster ID in a stored file, or `None` if the file is damaged.
+fn cluster_if_intact(file: &Bytes) -> Option<Uuid> {
+    let cluster = if is_encrypted(file) {
+        let header = Header::read(file).filter(|header| header.file_bytes == file.len() as u64)?;
+        header.label.cluster
+    } else {
+        decode(file).ok()?.1.cluster_id()
+    };
+    Some(cluster.unwrap_or_default())
+}
+
+/// The number of a new snapshot. It is the highest, even if another machine's clock is ahead.
+fn next_number(last: Option<u64>, now: Timestamp, interval: Duration) -> u64 {
+    let now = u64::try_from(now.as_nanosecond()).unwrap_or(0);
+    // If the newest number is a time in the future, add a whole interval to it. Rotation would count snapshots that are closer
+    // together as one.
+    let step = u64::try_from(interval.as_nanos()).unwrap_or(0).max(1);
+    last.filter(|last| *last >= now)
+        .map_or(now, |last| last.saturating_add(step))
 }
 
 /// The snapshots to delete: all that are older than the newest `retain` snapshots. Snapshots that are less than `interval` apart
@@ -270,6 +327,14 @@ fn expired(numbers: &[u64], retain: usize, interval: Duration) -> &[u64] {
 /// The file name of a snapshot in Consul's format. The number is the snapshot's time in nanoseconds.
 fn name(number: u64) -> String {
     format!("consul-{number}.snap")
+}
+
+/// The inverse of [`name`].
+fn number(text: &str) -> Option<u64> {
+    let digits = text.strip_prefix("consul-")?.strip_suffix(".snap")?;
+    // Require at least 19 digits, to skip snapshots that users have named by date.
+    let number = digits.parse().ok();
+    number.filter(|number| digits.len() >= 19 && name(*number) == text)
 }
 
 #[cfg(test)]

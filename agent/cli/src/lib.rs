@@ -1,5 +1,5 @@
 //! The command line interface, with one file for each command. All commands except `agent`, `clone`, `completion`, `keygen`,
-//! `tls`, `validate`, `version` and `snapshot inspect` are clients of the HTTP API.
+//! `tls`, `validate`, `version` and some of `snapshot` are clients of the HTTP API.
 //!
 //! The commands form a tree, whose root is in `command.rs`. `place.rs` resolves a command line to a command in the tree, and
 //! `line.rs` parses the remaining arguments. Help, completion and suggestions are derived from the same tree.

@@ -1,18 +1,21 @@
-//! `agent snapshot`: saves, restores and inspects snapshots of the cluster state. A snapshot is a file or, as
+//! `agent snapshot`: saves, lists, restores and inspects snapshots of the cluster state. A snapshot is a file or, as
 //! `s3://BUCKET/KEY`, an object in S3-compatible storage.
 
 use std::path::Path;
 
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 
-use super::help::{CONNECTION, Example as _};
+use super::help::Example as _;
 use super::{CommandResult, Failure, Io, Line};
-use agent_backup::s3::{self, Retries};
-use agent_backup::{Error, Location};
+use agent_backup::s3::Retries;
+use flags::{EncryptionFlags, KeyFlags, OPENING, S3Flags, ServerEncryptionFlags};
 
 mod agent;
 mod decode;
+mod flags;
 mod inspect;
+mod keygen;
+mod list;
 mod prefix;
 pub(super) mod report;
 mod restore;
@@ -22,7 +25,7 @@ mod save;
 #[command(defer = true)]
 pub(crate) enum Command {
     /// Saves snapshots at an interval, and deletes old ones
-    #[command(example = "snapshot agent -interval=1h -retain=24 -local-path=/var/backups/consul")]
+    #[command(example = "snapshot agent -retain=24 -recipient=age1... -aws-s3-bucket=backups")]
     Agent(agent::Settings),
     /// Prints each row of a snapshot as JSON
     #[command(example = "snapshot decode backup.snap")]
@@ -30,13 +33,20 @@ pub(crate) enum Command {
     /// Prints the contents of a snapshot
     #[command(example = "snapshot inspect -kvdetails backup.snap")]
     Inspect(inspect::Flags),
+    /// Generates a key pair for encrypted snapshots
+    #[command(example = "snapshot keygen backup.key")]
+    Keygen(keygen::Flags),
+    /// Lists the snapshots in a directory or a bucket
+    #[command(example = "snapshot list s3://backups/dc1/")]
+    List(list::Flags),
     /// Restores the cluster state from a snapshot
     #[command(example = "snapshot restore backup.snap")]
+    #[command(example = "snapshot restore -private-key=backup.key s3://backups/dc1/")]
     #[command(example = "snapshot restore -prefix=app/ backup.snap")]
     Restore(restore::Flags),
     /// Saves a snapshot of the cluster state
     #[command(example = "snapshot save backup.snap")]
-    #[command(example = "snapshot save s3://backups/dc1.snap")]
+    #[command(example = "snapshot save -recipient=age1... s3://backups/dc1/monday.snap")]
     Save(save::Flags),
 }
 
@@ -51,74 +61,14 @@ const S3_HELP: &str = "FILE may be s3://BUCKET/KEY, an object in S3-compatible s
 /// Title of the list of objects in a Consul snapshot that a restore skips.
 const LEFT_OUT: &str = "Some objects in the Consul snapshot are not supported:";
 
-/// Connection settings for S3-compatible storage.
-#[derive(Debug, Default, Args)]
-struct S3Flags {
-    /// URL of the S3 server [environment: AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL] [default: Amazon S3 in the region]
-    #[arg(long, help_heading = CONNECTION)]
-    aws_s3_endpoint: Option<String>,
-    /// Region of the bucket [environment: AWS_REGION, AWS_DEFAULT_REGION] [default: us-east-1]
-    #[arg(long, help_heading = CONNECTION)]
-    aws_s3_region: Option<String>,
-    /// Put the bucket name in the path of URLs instead of the host [default: true if an endpoint is set or the bucket name has a
-    /// dot]
-    #[arg(long, help_heading = CONNECTION)]
-    aws_s3_path_style: Option<bool>,
-}
-
-impl S3Flags {
-    fn settings(&self) -> s3::Settings {
-        s3::Settings {
-            endpoint: self.aws_s3_endpoint.clone(),
-            region: self.aws_s3_region.clone(),
-            path_style: self.aws_s3_path_style,
-        }
-    }
-
-    /// Parses a location, without sending a request.
-    fn location(&self, text: &str, retries: Retries, io: &Io<'_>) -> Result<Location, Error> {
-        Location::new(text, &self.settings(), io.env, retries)
-    }
-}
-
-/// Server-side encryption of the objects that a command writes to S3.
-#[derive(Debug, Args)]
-struct EncryptionFlags {
-    /// Ask S3 to encrypt snapshots with its own keys (AES256)
-    #[arg(long)]
-    aws_s3_server_side_encryption: Option<bool>,
-    /// Ask S3 to encrypt snapshots with a KMS key instead (aws:kms)
-    #[arg(long)]
-    aws_s3_enable_kms: Option<bool>,
-    /// ID, alias or ARN of the KMS key; implies -aws-s3-enable-kms [default: the key aws/s3]
-    #[arg(long)]
-    aws_s3_kms_key: Option<String>,
-}
-
-impl EncryptionFlags {
-    /// The encryption that the flags ask for.
-    fn read(&self) -> Result<Option<s3::Encryption>, Failure> {
-        let is_key = |key: &str| {
-            (1..=2048).contains(&key.len()) && key.bytes().all(|byte| byte.is_ascii_graphic())
-        };
-        match (self.aws_s3_enable_kms, &self.aws_s3_kms_key) {
-            (Some(false), Some(_)) => Err(Failure::Usage(
-"-aws-s3-kms-key contradicts -aws-s3-enable-kms=false: remove one of them".into())),
-            (_, Some(key)) if !is_key(key) => Err(Failure::Usage(
-"-aws-s3-kms-key must be the ID, alias or ARN of a key: 1 to 2048 characters without spaces".into())),
-            (Some(true), key) | (None, key @ Some(_)) => Ok(Some(s3::Encryption::Kms(key.clone()))),
-            _ => Ok(crate::flags::on(self.aws_s3_server_side_encryption)
-                .then_some(s3::Encryption::Aes256)),
-        }
-    }
-}
-
 /// Runs the command.
 pub(super) async fn run(command: Command, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
     match command {
         Command::Agent(flags) => agent::run(flags, line, io).await,
         Command::Decode(flags) => decode::run(flags, io).await,
         Command::Inspect(flags) => inspect::run(flags, line, io).await,
+        Command::Keygen(flags) => keygen::run(&flags, io),
+        Command::List(flags) => list::run(flags, io).await,
         Command::Restore(flags) => restore::run(flags, line, io).await,
         Command::Save(flags) => save::run(flags, io).await,
     }

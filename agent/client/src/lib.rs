@@ -8,7 +8,7 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Buf as _, BufMut as _, Bytes};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::SendRequest;
@@ -67,6 +67,7 @@ pub struct Client {
     /// Target datacenter; `None` for the agent's own.
     datacenter: Option<Arc<str>>,
     answer_bytes_max: usize,
+    answer_spare_bytes: usize,
 }
 
 struct Inner {
@@ -241,6 +242,7 @@ impl Client {
             timeout: REQUEST_TIME_DEFAULT,
             datacenter: None,
             answer_bytes_max: BODY_SIZE_MAX_BYTES,
+            answer_spare_bytes: 0,
         })
     }
 
@@ -258,6 +260,15 @@ impl Client {
     pub fn with_answer_bytes_max(&self, answer_bytes_max: usize) -> Self {
         Self {
             answer_bytes_max,
+            ..self.clone()
+        }
+    }
+
+    /// Returns a client whose response bodies have this much spare capacity, so that they can grow without being copied.
+    #[must_use]
+    pub fn with_answer_spare_bytes(&self, answer_spare_bytes: usize) -> Self {
+        Self {
+            answer_spare_bytes,
             ..self.clone()
         }
     }
@@ -429,8 +440,15 @@ impl Client {
             let body = http_body_util::Limited::new(body, self.answer_bytes_max)
                 .collect()
                 .await
-                .map_err(|e| call.transport(&*e))?
-                .to_bytes();
+                .map_err(|e| call.transport(&*e))?;
+            let body = if self.answer_spare_bytes == 0 {
+                body.to_bytes()
+            } else {
+                let frames = body.aggregate();
+                let mut whole = Vec::with_capacity(frames.remaining() + self.answer_spare_bytes);
+                whole.put(frames);
+                whole.into()
+            };
             self.put_back(sender);
             Ok(Response {
                 status: head.status,

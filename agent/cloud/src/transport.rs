@@ -67,19 +67,23 @@ impl Answer {
 
     /// The text in the first XML element of that name, unless it is empty.
     pub fn text(&self, element: &str) -> Option<String> {
-        let body = String::from_utf8_lossy(&self.body);
-        let mut reader = Reader::from_str(&body);
-        loop {
-            match reader.read_event().ok()? {
-                Event::Start(start) if start.local_name().as_ref() == element => {
-                    let raw = reader.read_text(start.name()).ok()?.into_inner();
-                    // If the text has an invalid character reference, keep it unchanged.
-                    let text = unescape(&raw).unwrap_or_else(|_| raw.clone());
-                    return (!text.is_empty()).then(|| text.into_owned());
-                }
-                Event::Eof => return None,
-                _ => {}
+        xml_text(&String::from_utf8_lossy(&self.body), element)
+    }
+}
+
+/// The text in the first XML element of that name, unless it is empty.
+pub fn xml_text(xml: &str, element: &str) -> Option<String> {
+    let mut reader = Reader::from_str(xml);
+    loop {
+        match reader.read_event().ok()? {
+            Event::Start(start) if start.local_name().as_ref() == element => {
+                let raw = reader.read_text(start.name()).ok()?.into_inner();
+                // If the text has an invalid character reference, keep it unchanged.
+                let text = unescape(&raw).unwrap_or_else(|_| raw.clone());
+                return (!text.is_empty()).then(|| text.into_owned());
             }
+            Event::Eof => return None,
+            _ => {}
         }
     }
 }

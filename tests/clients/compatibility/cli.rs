@@ -98,7 +98,7 @@ const ROWS: &[(&str, Status, &str)] = &[
     (
         "snapshot",
         Differs,
-        "[another file format](../operate/backup.md#snapshot-formats); also inspects and restores Consul's snapshots; `snapshot agent` writes to one directory or S3 bucket; adds `restore -prefix`",
+        "[another file format](../operate/backup.md#snapshot-formats); also inspects and restores Consul's snapshots; `snapshot agent` takes Consul Enterprise's settings, writes to one directory or S3 bucket, and needs `-recipient` or `-no-encryption`; adds encryption, `keygen`, `list`, `restore -prefix` and the restore of a destination's newest snapshot",
     ),
     (
         "status",

@@ -9,6 +9,7 @@ use tests::{Cluster, Process, Signal, binary, eventually};
 
 use super::s3;
 
+mod encryption;
 mod failures;
 
 fn server() -> Cluster {
@@ -32,6 +33,7 @@ fn only_the_snapshot_agent_with_the_lock_saves_and_a_standby_takes_over() {
     let start = |name: &str| {
         let mut command = Command::new(binary("agent"));
         command.args(["snapshot", "agent", "-interval=200ms", "-retain=2"]);
+        command.arg("-no-encryption");
         command.arg(format!("-http-addr={}", cluster["A"].http().address));
         command.arg(format!("-local-path={}", cluster.path(name).display()));
         Process::start(name, command)
@@ -100,6 +102,7 @@ fn snapshot_agent_with_a_consul_config_file_saves_a_restorable_snapshot_to_s3() 
         r#"data_dir = "of the agent"
         snapshot_agent {{
           snapshot {{ interval = "0" retain = 1 }}
+          encryption {{ disabled = true }}
           backup_destinations {{ aws_storage {{ s3_bucket = "bucket" s3_endpoint = "http://{endpoint}" access_key_id = "{}" secret_access_key = "{}" }} }}
         }}"#,
         s3::KEY,

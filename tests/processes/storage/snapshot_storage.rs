@@ -4,10 +4,23 @@
 use std::net::SocketAddr;
 use std::process::Command;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use tests::{Cluster, Output, binary};
 
+use super::key_pair::KeyPair;
 use super::s3::{self, KEY, SECRET, TOKEN};
+
+mod destinations;
+mod encryption;
+
+/// The credentials that the S3 server accepts.
+const KEYS: [(&str, &str); 2] = [
+    ("AWS_ACCESS_KEY_ID", KEY),
+    ("AWS_SECRET_ACCESS_KEY", SECRET),
+];
+
+/// How a Job chooses to store plain snapshots.
+const NO_ENCRYPTION: (&str, &str) = ("AGENT_NO_ENCRYPTION", "true");
 
 /// A cluster of one server, and S3 storage with a bucket `keep`.
 struct Fixture {
@@ -22,6 +35,11 @@ impl Fixture {
         let mut cluster = Cluster::new();
         cluster["A"].start(&["-server", "-bootstrap"]);
         cluster["A"].wait_for_leader();
+        Self::around(cluster)
+    }
+
+    /// Adds the storage to a cluster whose server is `A`.
+    fn around(cluster: Cluster) -> Self {
         let root = cluster.folder().join("buckets");
         std::fs::create_dir_all(root.join("keep")).expect("a folder");
         let s3 = s3::serve(&root, "127.0.0.1:0");
@@ -37,6 +55,7 @@ impl Fixture {
         let keys = [
             ("AWS_ACCESS_KEY_ID", KEY),
             ("AWS_SECRET_ACCESS_KEY", self.secret.as_str()),
+            NO_ENCRYPTION,
         ];
         self.snapshot_with(&keys, arguments)
     }
@@ -59,6 +78,21 @@ impl Fixture {
             stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
             stderr: String::from_utf8_lossy(&output.stderr).into_owned(),
         }
+    }
+
+    /// Runs `agent snapshot` with `-report`, and also returns the report.
+    fn reported(&self, arguments: &[&str]) -> (Output, Value) {
+        let file = self.cluster.path("report.json");
+        let flag = format!("-report={}", file.display());
+        let output = self.snapshot(&[&arguments[..1], &[&flag], &arguments[1..]].concat());
+        let text = std::fs::read_to_string(&file).expect("a report");
+        std::fs::remove_file(file).expect("a report");
+        (output, serde_json::from_str(&text).expect(&text))
+    }
+
+    fn list(&self, destination: &str) -> Vec<Value> {
+        let listed = self.snapshot(&["list", "-format=json", destination]);
+        serde_json::from_str(&listed.success()).expect("a JSON array")
     }
 
     /// Names of the objects below `s3://keep/nightly`.
@@ -151,6 +185,7 @@ fn a_web_identity_role_replaces_static_keys() {
         ("AWS_ROLE_ARN", "arn:aws:iam::123456789012:role/backup"),
         ("AWS_WEB_IDENTITY_TOKEN_FILE", name.as_str()),
         ("AWS_ENDPOINT_URL_STS", sts.as_str()),
+        NO_ENCRYPTION,
     ];
     let run = |arguments: &[&str]| fixture.snapshot_with(&role, arguments);
 
@@ -372,6 +407,7 @@ fn every_write_requests_the_encryption_that_the_bucket_requires() {
         succeeds(&[
             "agent",
             "-interval=0",
+            "-no-encryption",
             &format!("-config-file={}", file.display()),
         ]);
     }

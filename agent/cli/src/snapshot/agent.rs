@@ -14,15 +14,16 @@ use crate::api::flag_or_variable;
 use crate::child_process::StopSignals;
 use crate::lock::{AcquireError, Leadership};
 use crate::{CommandResult, Failure, Io, Line};
-use agent_backup::{SaveError, Storage, sha256};
+use agent_backup::{DOWNLOAD_TIME_MAX, SaveError, Storage, download_client, sha256};
 use agent_client::api::{self, Request};
 use agent_client::{Client, Error};
-use agent_env::bounded_file::snapshot_bytes_max;
 use agent_types::duration::print;
 pub(super) use settings::Settings;
 
-/// Timeouts for the download of a snapshot, and for other requests.
-const DOWNLOAD_TIME_MAX: Duration = Duration::from_secs(600);
+/// How the owner chooses, in a configuration file, whether snapshots are encrypted.
+const IN_A_FILE: &str = "In the block snapshot_agent, write encryption { recipients = [\"age1...\"] } or encryption { disabled = true }";
+
+/// Timeout for requests other than the download of a snapshot.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// Timeout for releasing the lock and deregistering at shutdown.
@@ -42,6 +43,8 @@ struct SnapshotAgent {
     /// The service ID of this snapshot agent. It is derived from the destination, so that several snapshot agents can register
     /// with the same local agent.
     id: String,
+    /// The warning for an owner who has not chosen whether snapshots are encrypted.
+    warning: Option<String>,
 }
 
 /// Why the snapshot agent no longer holds the lock.
@@ -77,6 +80,10 @@ pub(super) async fn run(flags: Settings, line: &Line<'_>, io: &mut Io<'_>) -> Co
 
     let client = settings.api.client(io)?;
     let mut storage = settings.storage(io)?;
+    let warning = match settings.encryption.read()? {
+        Some(_) => None,
+        None => Some(check_without_choice(&mut storage, io).await?),
+    };
     let host = rustix::system::uname()
         .nodename()
         .to_string_lossy()
@@ -85,6 +92,7 @@ pub(super) async fn run(flags: Settings, line: &Line<'_>, io: &mut Io<'_>) -> Co
     let agent = SnapshotAgent {
         id: format!("{}:{}", settings.service, &place[..8]),
         settings,
+        warning,
         client: RefCell::new(client),
     };
 
@@ -114,6 +122,18 @@ pub(super) async fn run(flags: Settings, line: &Line<'_>, io: &mut Io<'_>) -> Co
     // Cleanup is best effort: the session and the checks expire by themselves.
     let _ = timeout(STOP_TIME_MAX, stop).await;
     Ok(0)
+}
+
+/// Refuses to start a new series of snapshots without a choice of encryption. Otherwise logs a warning and returns it.
+async fn check_without_choice(storage: &mut Storage, io: &mut Io<'_>) -> Result<String, Failure> {
+    let refusal = agent_backup::Error::EncryptionNotChosen;
+    // Other errors must not end the process, because the storage may come back. Each save repeats the check until it passes.
+    if let Err(agent_backup::Error::EncryptionNotChosen) = storage.encryption().await {
+        return Err(Failure::Message(format!("Error: {refusal}. {IN_A_FILE}")));
+    }
+    let warning = format!("Warning: nothing is encrypted, but {refusal}. {IN_A_FILE}");
+    log(io, &warning);
+    Ok(warning)
 }
 
 impl SnapshotAgent {
@@ -185,9 +205,10 @@ impl SnapshotAgent {
                 Ok(_) | Err(SaveError::Rotation { .. }) => 0,
             };
             let is_stored = !matches!(result, Err(SaveError::NotStored(_)));
-            let (status, output) = match result {
-                Ok(said) => ("passing", said),
-                Err(why) => ("critical", format!("Error saving snapshot: {why}")),
+            let (status, output) = match (result, &self.warning) {
+                (Ok(said), None) => ("passing", said),
+                (Ok(said), Some(warning)) => ("warning", format!("{said}. {warning}")),
+                (Err(why), _) => ("critical", format!("Error saving snapshot: {why}")),
             };
             self.report(status, &output, io).await;
             if is_stored {
@@ -203,10 +224,7 @@ impl SnapshotAgent {
     }
 
     async fn save(&self, storage: &mut Storage) -> Result<String, SaveError> {
-        let client = self
-            .client()
-            .with_timeout(DOWNLOAD_TIME_MAX)
-            .with_answer_bytes_max(snapshot_bytes_max());
+        let client = download_client(&self.client());
         let request = api::snapshot::save().params(self.settings.server.params());
         let response = client.execute(&request).await;
         let response = response.map_err(|error| SaveError::NotStored(error.into()))?;

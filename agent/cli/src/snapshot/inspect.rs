@@ -6,10 +6,9 @@ use bytes::Bytes;
 use clap::Args;
 use serde_json::json;
 
-use super::{LEFT_OUT, S3_HELP, S3Flags, one_file};
+use super::{KeyFlags, LEFT_OUT, S3_HELP, S3Flags, one_file};
 use crate::ignored::{self, Rule};
 use crate::{CommandResult, Failure, Io, Line, escape, table};
-use agent_backup::s3::Retries;
 use agent_backup::{Error, decode};
 use agent_client::archive::About;
 use agent_consul_snapshot::{LeftOutItem, unwrap_own};
@@ -35,6 +34,8 @@ pub(crate) struct Flags {
     format: String,
     #[command(flatten)]
     s3: S3Flags,
+    #[command(flatten)]
+    key: KeyFlags,
     /// Snapshot file, or s3://BUCKET/KEY
     #[arg(value_name = "FILE")]
     file: Vec<String>,
@@ -82,15 +83,7 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
         io,
     )?;
     let file = one_file(&flags.file)?;
-    let opening = "Error opening snapshot file";
-    let location = flags
-        .s3
-        .location(file, Retries::COMMAND, io)
-        .map_err(Failure::because(opening))?;
-    let bytes = location
-        .read_any()
-        .await
-        .map_err(Failure::because(opening))?;
+    let bytes = flags.key.open(file, &flags.s3, io).await?;
     let bytes = unwrap_own(&bytes, agent_env::bounded_file::snapshot_bytes_max())
         .map_err(Failure::because("Error reading snapshot"))?;
     let contents = if consul_snapshot::is_archive(&bytes) {
@@ -195,7 +188,7 @@ fn sizes(title: &str, rows: &[Size]) -> Vec<String> {
 }
 
 /// Formats a size like Consul: `1.5KB`.
-fn readable(bytes: usize) -> String {
+pub(super) fn readable(bytes: usize) -> String {
     const UNITS: [(&str, usize); 3] = [("GB", 1 << 30), ("MB", 1 << 20), ("KB", 1 << 10)];
     match UNITS.iter().find(|(_, size)| bytes >= *size) {
         Some((unit, size)) => {

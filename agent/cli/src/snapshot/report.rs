@@ -8,6 +8,7 @@
 use std::fs;
 use std::path::Path;
 
+use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use crate::{CommandResult, Failure, escape};
@@ -32,6 +33,10 @@ pub(super) struct Report {
     pub(super) sha256: String,
     /// Where the snapshot is.
     pub(super) location: String,
+    /// Of a restore: the name of the snapshot without directory or prefix.
+    pub(super) file: Option<String>,
+    /// Of a restore: when the snapshot was taken.
+    pub(super) taken: Option<Timestamp>,
     /// Old snapshots that were deleted.
     pub(super) deleted: Vec<String>,
     /// The locations that could not be deleted, each with its error.
@@ -90,6 +95,12 @@ impl Report {
             "NotDeleted": not_deleted.collect::<Vec<Value>>(),
             "Location": shorten(&self.location, text_bytes),
         });
+        if let Some(file) = &self.file {
+            report["File"] = json!(shorten(file, text_bytes));
+        }
+        if let Some(taken) = self.taken {
+            report["Taken"] = json!(taken);
+        }
         if self.left_out > 0 {
             report["LeftOut"] = json!(self.left_out);
         }
@@ -111,6 +122,20 @@ pub(crate) fn write_failure(file: Option<&Path>, result: &CommandResult) {
     };
     // Ignore errors: the message is also in the log.
     let _ = fs::write(file, shorten(&escape::line(text), BYTES_MAX));
+}
+
+/// Writes the error of a restore that cannot have changed the cluster, so that the operator may try again.
+pub(super) fn write_unchanged(file: Option<&Path>, failure: &Failure) {
+    let text = match failure {
+        Failure::Message(text) | Failure::Usage(text) => text.clone(),
+        Failure::Output(error) => format!("cannot write the output: {error}"),
+    };
+    let report = |text: &str| json!({"Unchanged": true, "Error": text}).to_string();
+    let text = shorten(&escape::line(&text), BYTES_MAX - report("").len());
+    if let Some(file) = file {
+        // Ignore errors: the message is also in the log.
+        let _ = fs::write(file, report(&text));
+    }
 }
 
 /// Shortens a text so that it takes at most `bytes_max` in a JSON string. Cuts the middle, because an error starts with the
@@ -241,6 +266,18 @@ mod tests {
                 let json = Value::from(short.as_str()).to_string();
                 assert!(json.len() - 2 <= bytes_max, "{bytes_max}: {json}");
             }
+        }
+    }
+
+    #[test]
+    fn termination_message_of_an_unchanged_cluster_is_json_within_the_size_limit() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        for character in CHARACTERS {
+            write_unchanged(Some(file.path()), &Failure::Message(character.repeat(5000)));
+            let text = fs::read_to_string(&file).expect("a report");
+            assert!(text.len() <= BYTES_MAX, "{} bytes", text.len());
+            let value: Value = serde_json::from_str(&text).expect("JSON");
+            assert_eq!(value["Unchanged"], true);
         }
     }
 

@@ -4,16 +4,23 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use jiff::Timestamp;
 
 use super::report::{self, Report};
-use super::{LEFT_OUT, S3_HELP, S3Flags, one_file, retries};
+use super::{KeyFlags, LEFT_OUT, OPENING, S3_HELP, S3Flags, list, one_file, retries};
 use crate::api::{ApiFlags, ServerFlags};
 use crate::ignored::{self, Rule};
 use crate::{CommandResult, Failure, Io, Line, escape, flags};
-use agent_backup::{decode, send_until_accepted, sha256};
-use agent_client::api;
-use agent_consul_snapshot::{SERVER_MEMORY_VARIABLE, lack_of_memory};
+use agent_backup::{Destination, Listing, Location, decode, decrypt, send_until_accepted, sha256};
+use agent_client::api::{self, Request};
+use agent_client::{Client, Response};
+use agent_consul_snapshot::{SERVER_MEMORY_VARIABLE, lack_of_memory, unwrap_own};
 use agent_data_dir::consul_snapshot::RestoreReport;
+use agent_env::bounded_file::snapshot_bytes_max;
+use agent_state::Store;
+use agent_types::duration;
+
+const FAILED: &str = "Error restoring snapshot";
 
 /// Timeout for the restore, which includes its replication to all servers.
 const TIME_MAX: Duration = Duration::from_secs(600);
@@ -30,7 +37,9 @@ pub(crate) struct Flags {
     server: ServerFlags,
     #[command(flatten)]
     s3: S3Flags,
-    /// Restore only if the snapshot has this SHA-256 checksum, in hexadecimal
+    #[command(flatten)]
+    key: KeyFlags,
+    /// Restore only if the stored file has this SHA-256 checksum, in hexadecimal
     #[arg(long)]
     sha256: Option<String>,
     /// Restore only the keys with this prefix, and delete keys with the prefix that are not in the snapshot; shows the difference
@@ -44,70 +53,145 @@ pub(crate) struct Flags {
     /// connections
     #[arg(long)]
     report: Option<PathBuf>,
-    /// Snapshot file, or s3://BUCKET/KEY
+    /// Snapshot file or s3://BUCKET/KEY; or a directory or s3://BUCKET/PREFIX/, whose newest snapshot is restored
     #[arg(value_name = "FILE")]
     file: Vec<String>,
 }
 
+/// A snapshot that has passed every check that needs no cluster.
+struct Prepared {
+    state: Store,
+    request: Request,
+    report: Report,
+}
+
 /// Runs the command.
 pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
-    ignored::check(line, &[Rule::STALE_WRITE], io)?;
-    let result = restore(&flags, io).await;
-    report::write_failure(flags.report.as_deref(), &result);
+    let report_file = flags.report.as_deref();
+    let prepared = async {
+        ignored::check(line, &[Rule::STALE_WRITE], io)?;
+        Ok((prepare(&flags, io).await?, flags.api.client(io)?))
+    };
+    let (prepared, client): (Prepared, Client) = prepared
+        .await
+        .inspect_err(|failure| report::write_unchanged(report_file, failure))?;
+
+    if let Some(prefix) = &flags.prefix {
+        let client = client.in_datacenter(flags.server.datacenter());
+        let prefix = prefix.strip_prefix('/').unwrap_or(prefix);
+        let is_confirmed = flags::on(flags.yes);
+        return super::prefix::restore(&client, &prepared.state, prefix, is_confirmed, io).await;
+    }
+
+    drop(prepared.state);
+    let client = client.with_timeout(TIME_MAX);
+    let send = || client.response_to(&prepared.request);
+    let sent = send_until_accepted(report_file.is_some(), send).await;
+    let is_unchanged = was_not_applied(&sent);
+    let result = sent
+        .and_then(Response::success)
+        .map_err(Failure::because(FAILED))
+        .and_then(|response| finish(&response, prepared.report, &flags, io));
+    match &result {
+        Err(failure) if is_unchanged => report::write_unchanged(report_file, failure),
+        _ => report::write_failure(report_file, &result),
+    }
     result
 }
 
-async fn restore(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
-    let file = one_file(&flags.file)?;
-    let opening = "Error opening snapshot file";
-    let location = flags
-        .s3
-        .location(file, retries(flags.report.as_deref()), io)
-        .map_err(Failure::because(opening))?;
-    let bytes = match flags.prefix {
+/// Reads, decrypts and decodes the snapshot.
+async fn prepare(flags: &Flags, io: &mut Io<'_>) -> Result<Prepared, Failure> {
+    let keys = flags.key.read()?;
+    let location = locate(flags, io).await?;
+    let file = match flags.prefix {
         Some(_) => location.read_any().await,
         None => location.read().await,
     };
-    let bytes = bytes.map_err(Failure::because(opening))?;
+    let file = file.map_err(Failure::because(OPENING))?;
 
-    let failed = "Error restoring snapshot";
-    let limit = (io.env)(SERVER_MEMORY_VARIABLE).and_then(|text| text.parse::<u64>().ok());
-    if let Some(why) = limit.and_then(|limit| lack_of_memory(bytes.len() as u64, limit)) {
-        return Err(Failure::Message(format!(
-            "{failed}: {why}, and start a new restore"
-        )));
-    }
-    let found = sha256(&bytes);
+    let size = file.len();
+    let found = sha256(&file);
     let differs = |wanted: &&String| !wanted.trim().eq_ignore_ascii_case(&found);
     if let Some(wanted) = flags.sha256.as_ref().filter(differs) {
-        let text = format!("{failed}: {file} has SHA-256 {found}, not {wanted}");
+        let text = format!("{FAILED}: {location} has SHA-256 {found}, not {wanted}");
         return Err(Failure::Message(text));
     }
 
-    let (about, saved) = decode(&bytes).map_err(Failure::because(failed))?;
-    if let Some(prefix) = &flags.prefix {
-        let client = flags
-            .api
-            .client(io)?
-            .in_datacenter(flags.server.datacenter());
-        let prefix = prefix.strip_prefix('/').unwrap_or(prefix);
-        return super::prefix::restore(&client, &saved, prefix, flags::on(flags.yes), io).await;
+    // Name the file, because it may have been chosen from a destination.
+    let failed = format!("{FAILED} {location}");
+    let bytes = decrypt(file, keys.as_ref()).map_err(Failure::because(&failed))?;
+    let limit = (io.env)(SERVER_MEMORY_VARIABLE).and_then(|text| text.parse::<u64>().ok());
+    if let Some(why) = limit.and_then(|limit| lack_of_memory(bytes.len() as u64, limit)) {
+        return Err(Failure::Message(format!(
+            "{FAILED}: {why}, and start a new restore"
+        )));
     }
 
-    drop(saved);
-    let size = bytes.len();
     // If this is one of our snapshots wrapped in Consul's archive format, unwrap it here, because agents of release 0.2.0 treat
     // every such archive as a Consul snapshot.
-    let bytes =
-        agent_consul_snapshot::unwrap_own(&bytes, agent_env::bounded_file::snapshot_bytes_max())
-            .map_err(Failure::because(failed))?;
-    let client = flags.api.client(io)?.with_timeout(TIME_MAX);
-    let request = api::snapshot::restore(bytes).params(flags.server.params());
-    let send = || client.response_to(&request);
-    let response = send_until_accepted(flags.report.is_some(), send)
+    let bytes = unwrap_own(&bytes, snapshot_bytes_max()).map_err(Failure::because(&failed))?;
+    let (about, state) = decode(&bytes).map_err(Failure::because(&failed))?;
+    let location = location.to_string();
+    let report = Report {
+        index: about.index,
+        term: about.term,
+        size,
+        sha256: found,
+        file: location.rsplit('/').next().map(str::to_owned),
+        taken: about.unix_ms().and_then(agent_backup::time),
+        location,
+        ..Report::default()
+    };
+    Ok(Prepared {
+        state,
+        request: api::snapshot::restore(bytes).params(flags.server.params()),
+        report,
+    })
+}
+
+/// The snapshot that the argument names. For a destination, chooses the newest and prints it.
+async fn locate(flags: &Flags, io: &mut Io<'_>) -> Result<Location, Failure> {
+    let text = one_file(&flags.file)?;
+    let retries = retries(flags.report.as_deref());
+    if !Destination::is_named_by(text) {
+        let location = flags.s3.location(text, retries, io);
+        return location.map_err(Failure::because(OPENING));
+    }
+
+    let destination = flags
+        .s3
+        .destination(text, retries, io)
+        .map_err(Failure::because(FAILED))?;
+    let listing = Listing::read(&destination)
         .await
-        .map_err(Failure::because(failed))?;
-    let response = response.success().map_err(Failure::because(failed))?;
+        .map_err(Failure::because(FAILED))?;
+    list::note_foreign(&listing, io);
+    let newest = listing
+        .newest()
+        .map_err(|why| Failure::Message(format!("{FAILED}: {destination} {why}")))?;
+
+    let age = newest.taken().map_or_else(String::new, |taken| {
+        let seconds = Timestamp::now().duration_since(taken).as_secs();
+        let age = duration::print(Duration::from_secs(seconds.try_into().unwrap_or(0)));
+        format!(", taken {age} ago at {taken:.0}")
+    });
+    let name = escape::line(&newest.name);
+    writeln!(io.out, "The newest snapshot is {name}{age}")?;
+    Ok(destination.location(&newest.name))
+}
+
+/// Whether the agent never got the request, or has refused it. After any other failure the result is unknown.
+fn was_not_applied(sent: &Result<Response, agent_client::Error>) -> bool {
+    match sent {
+        Ok(response) => {
+            response.status.is_client_error() || response.headers.contains_key("retry-after")
+        }
+        Err(error) => error.is_before_sending(),
+    }
+}
+
+/// Prints and reports a successful restore.
+fn finish(response: &Response, report: Report, flags: &Flags, io: &mut Io<'_>) -> CommandResult {
     writeln!(io.out, "Restored snapshot")?;
 
     // The agent responds with a report only for a Consul snapshot.
@@ -122,16 +206,7 @@ async fn restore(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
             .sum();
     }
 
-    let report = Report {
-        index: about.index,
-        term: about.term,
-        size,
-        sha256: found,
-        location: file.to_owned(),
-        left_out,
-        ..Report::default()
-    };
-    report.write(flags.report.as_deref())?;
+    Report { left_out, ..report }.write(flags.report.as_deref())?;
     // In a job, exit with 0 even if objects were left out, because the operator takes any other code to mean that nothing was
     // restored.
     Ok(if left_out > 0 && flags.report.is_none() {

@@ -1,24 +1,22 @@
 //! `agent snapshot save`.
 
 use std::path::PathBuf;
-use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 
 use super::report::{self, Report};
-use super::{EncryptionFlags, S3_HELP, S3Flags, one_file, retries};
+use super::{EncryptionFlags, S3_HELP, S3Flags, ServerEncryptionFlags, one_file, retries};
 use crate::api::{ApiFlags, ServerFlags};
 use crate::{CommandResult, Failure, Io, flags};
 use agent_backup::s3::Retries;
-use agent_backup::{LeftOver, Location, send_until_accepted};
-use agent_client::{api, archive};
-use agent_data_dir::consul_snapshot;
-use agent_env::bounded_file::snapshot_bytes_max;
+use agent_backup::{
+    Encryption, Error, LeftOver, Location, Verified, download_client, send_until_accepted,
+};
+use agent_client::api;
+use agent_types::go_bool;
 
-/// Timeout for the download of the snapshot.
-const TIME_MAX: Duration = Duration::from_secs(600);
-
-/// Saves a consistent snapshot of the cluster state to a file or to s3://BUCKET/KEY, and verifies it.
+/// Saves a consistent snapshot of the cluster state to a file or to s3://BUCKET/KEY, and verifies it. S3 needs -recipient or
+/// -no-encryption [environment: AGENT_NO_ENCRYPTION]. A file is encrypted only with -recipient.
 #[derive(Args)]
 #[command(after_help = S3_HELP)]
 pub(crate) struct Flags {
@@ -30,6 +28,8 @@ pub(crate) struct Flags {
     s3: S3Flags,
     #[command(flatten)]
     encryption: EncryptionFlags,
+    #[command(flatten)]
+    server_encryption: ServerEncryptionFlags,
     /// Append these to the name of FILE, before its extension: version (of Consul's API), dc; separated by commas
     #[arg(long, value_delimiter = ',')]
     append_filename: Vec<NamePart>,
@@ -73,14 +73,24 @@ async fn save(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
 
     // All arguments are checked before the download.
     let mut target = location(file, retries(flags.report.as_deref()), io)?;
-    let encryption = flags.encryption.read()?;
+    let server_encryption = flags.server_encryption.read()?;
     if let Location::Object { s3, .. } = &mut target {
-        s3.encryption = encryption;
-    } else if encryption.is_some() {
+        s3.encryption = server_encryption;
+    } else if server_encryption.is_some() {
         return Err(Failure::Usage(
             "Server-side encryption does not apply to a file: save to s3://BUCKET/KEY".into(),
         ));
     }
+
+    let encryption = match (flags.encryption.read()?, &target) {
+        (Some(encryption), _) => encryption,
+        // Scripts for Consul expect a plain file.
+        (None, Location::File(_)) => Encryption::Disabled,
+        (None, Location::Object { .. }) if is_disabled_by_variable(io) => Encryption::Disabled,
+        (None, Location::Object { .. }) => {
+            return Err(Failure::because(failed)(Error::EncryptionNotChosen));
+        }
+    };
 
     let mut older = Vec::new();
     for text in &flags.delete {
@@ -95,28 +105,24 @@ async fn save(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
         older.push((text, old));
     }
 
-    let client = flags.api.client(io)?;
-    let client = client
-        .with_timeout(TIME_MAX)
-        .with_answer_bytes_max(snapshot_bytes_max());
+    let client = download_client(&flags.api.client(io)?);
     let request = api::snapshot::save().params(flags.server.params());
     let response = send_until_accepted(flags.report.is_some(), || client.response_to(&request))
         .await
         .map_err(Failure::because(failed))?;
     let response = response.success().map_err(Failure::because(failed))?;
-    // A Consul snapshot is verified later, by converting it after it has been written.
-    if !consul_snapshot::is_archive(&response.body) {
-        archive::read(&response.body).map_err(Failure::because(
-            "Error verifying snapshot file, nothing was saved",
-        ))?;
-    }
+    let snapshot = Verified::new(response.body).map_err(Failure::because(
+        "Error verifying snapshot file, nothing was saved",
+    ))?;
 
-    let size = response.body.len();
-    let make_folders = flags::on(flags.make_folders);
+    let failed = "Error writing snapshot file";
+    if flags::on(flags.make_folders) {
+        target.make_folders().map_err(Failure::because(failed))?;
+    }
     let written = target
-        .write_verified(response.body, make_folders)
+        .write(snapshot, &encryption)
         .await
-        .map_err(Failure::because("Error writing snapshot file"))?;
+        .map_err(Failure::because(failed))?;
     writeln!(
         io.out,
         "Saved and verified snapshot to index {}",
@@ -126,7 +132,7 @@ async fn save(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
     let mut report = Report {
         index: written.about.index,
         term: written.about.term,
-        size,
+        size: written.size,
         sha256: written.sha256,
         location: file.to_owned(),
         ..Report::default()
@@ -165,6 +171,12 @@ async fn save(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
     }
     report.write(flags.report.as_deref())?;
     Ok(0)
+}
+
+/// Whether the environment says `-no-encryption`. The operator's Jobs use the variable, because they run the cluster's image, which
+/// may not know the flag.
+fn is_disabled_by_variable(io: &Io<'_>) -> bool {
+    flags::on((io.env)("AGENT_NO_ENCRYPTION").and_then(|text| go_bool::parse(&text)))
 }
 
 /// FILE with the parts of `-append-filename`.

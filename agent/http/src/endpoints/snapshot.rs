@@ -50,6 +50,10 @@ enum CheckError {
     Archive(#[from] archive::Error),
     #[error("the state in the snapshot cannot be read: {0}")]
     State(agent_state::DecodeError),
+    #[error(
+        "the snapshot is encrypted: restore it with 'agent snapshot restore -private-key FILE', or decrypt it with age first"
+    )]
+    Encrypted,
 }
 
 /// A validated snapshot that is ready to be restored.
@@ -260,6 +264,10 @@ fn check(
     acl: bool,
     initial_token: Option<AclToken>,
 ) -> Result<Checked, CheckError> {
+    if agent_encryption::is_encrypted(archive) {
+        return Err(CheckError::Encrypted);
+    }
+
     let features = |store: &Store| {
         let used = used_features(store).map(Feature::tag);
         used.collect::<Vec<_>>()

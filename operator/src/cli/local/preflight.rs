@@ -5,6 +5,7 @@ use std::net::{Ipv4Addr, SocketAddrV4, TcpListener};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use agent_encryption::PrivateKeys;
 use anyhow::{Result, anyhow, bail};
 
 use operator_api::crd::{ConsulCluster, validate_local, warnings, warnings_local};
@@ -87,8 +88,12 @@ pub(super) fn check_change(before: &ConsulCluster, now: &ConsulCluster) -> Resul
 }
 
 /// Checks the prerequisites of a new cluster. Runs before the directory is created, so that a failure leaves nothing behind.
-pub(super) fn check_new(cluster: &ConsulCluster, base: Ipv4Addr) -> Result<()> {
-    super::snapshot::check_restore_file(cluster)?;
+pub(super) fn check_new(
+    cluster: &ConsulCluster,
+    base: Ipv4Addr,
+    keys: Option<&PrivateKeys>,
+) -> Result<()> {
+    super::snapshot::check_restore_file(cluster, keys)?;
     let desired = desired_state(cluster, base);
     wait_for_addresses(|| address_in_use(cluster, &desired, &BTreeMap::new()))
 }

@@ -1,14 +1,14 @@
 //! `operator local snapshot`, and `spec.restoreFrom` with a local file.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
+use agent_backup::{Encryption, Location, Verified, decode, decrypt, download_client, read_file};
 use agent_client::Client;
 use agent_client::api::snapshot;
-use agent_client::archive;
-use agent_env::UnfinishedFile;
-use agent_state::Store as State;
-use anyhow::{Context as _, Result, anyhow, ensure};
+use agent_client::archive::About;
+use agent_encryption::{PrivateKeys, Recipients};
+use anyhow::{Context as _, Result, anyhow, bail};
+use bytes::Bytes;
 
 use super::{ClusterSelector, locate};
 use operator_api::crd::{ConsulCluster, JobPhase, Restored};
@@ -17,34 +17,35 @@ use operator_local::cluster_dir::ClusterDir;
 use operator_plan::observe::Observed;
 use operator_plan::plan::ClusterState;
 
-/// Time limit for saving or restoring a snapshot.
-const TIME_MAX: Duration = Duration::from_secs(600);
-
 /// Arguments of `operator local snapshot`.
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Args {
     /// File for the snapshot; an existing file is replaced after the new one is complete
     file: PathBuf,
+    /// Encrypt the file to this public key, which `agent snapshot keygen` prints; may be repeated
+    #[arg(long, value_name = "KEY")]
+    recipient: Vec<String>,
     #[command(flatten)]
     selector: ClusterSelector,
 }
 
 /// Runs the sub-command.
 pub(super) async fn run(args: &Args) -> Result<()> {
+    let encryption = match &args.recipient[..] {
+        [] => Encryption::Disabled,
+        keys => Encryption::To(Recipients::parse(keys).context("--recipient")?),
+    };
     let dir = locate::find(&args.selector)?;
     let mut local = locate::driver(ClusterDir::open_read_only(&dir)?)?;
     let observed = local.observe().await?;
     let client = leader(&local, &observed)?;
     let answer = client.execute(&snapshot::save()).await?;
-    let about = check(&answer.body)?;
-    let path = args.file.display();
-    write(&args.file, &answer.body).with_context(|| format!("cannot write {path}"))?;
-    let found = read_file(&args.file).with_context(|| format!("cannot read {path} back"))?;
-    ensure!(
-        found == answer.body,
-        "{path} does not match the snapshot that was just written to it"
-    );
-    let text = format!("Saved and verified snapshot to index {}\n", about.index);
+    let written = Location::File(args.file.clone())
+        .write(Verified::new(answer.body)?, &encryption)
+        .await
+        .with_context(|| format!("cannot write {}", args.file.display()))?;
+    let index = written.about.index;
+    let text = format!("Saved and verified snapshot to index {index}\n");
     super::super::print(&text)
 }
 
@@ -56,28 +57,18 @@ fn leader(local: &Local, observed: &Observed) -> Result<Client> {
         .context("the cluster has no leader: see `operator local status`")?;
     let client = Client::new(&format!("{}:8500", leader.slot.address))?;
     let client = local.tokens().for_servers(&client)?;
-    Ok(client
-        .with_timeout(TIME_MAX)
-        .with_answer_bytes_max(agent_env::bounded_file::snapshot_bytes_max()))
+    Ok(download_client(&client))
 }
 
-fn check(bytes: &bytes::Bytes) -> Result<archive::About> {
-    let bytes =
-        &agent_consul_snapshot::unwrap_own(bytes, agent_env::bounded_file::snapshot_bytes_max())?;
-    if agent_consul_snapshot::is_archive(bytes) {
-        return Ok(agent_consul_snapshot::convert(bytes)?.about);
-    }
-    let (about, state) = archive::read(bytes)?;
-    State::decode(&state).map_err(|error| anyhow!("the snapshot cannot be read: {error}"))?;
-    Ok(about)
-}
-
-/// Writes the snapshot to a temporary file and then renames it, so that `path` never holds a partial snapshot.
-fn write(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
-    // The snapshot contains tokens and the CA's private key.
-    let mut file = UnfinishedFile::create(path)?;
-    file.write(bytes)?;
-    file.finish()
+/// Reads, decrypts and decodes a snapshot. Returns its metadata and its plain form.
+fn open(file: &Path, keys: Option<&PrivateKeys>) -> Result<(About, Bytes)> {
+    let bytes = decrypt(read_file(file)?, keys).map_err(|error| match error {
+        agent_backup::Error::NoPrivateKey => {
+            anyhow!("the snapshot is encrypted: give its private key with --private-key FILE")
+        }
+        other => other.into(),
+    })?;
+    Ok((decode(&bytes)?.0, bytes))
 }
 
 /// The file in `spec.restoreFrom`, if it has not been restored yet.
@@ -91,13 +82,14 @@ fn restore_file(cluster: &ConsulCluster) -> Option<&Path> {
 }
 
 /// Rejects an unreadable snapshot before any agent is started.
-pub(super) fn check_restore_file(cluster: &ConsulCluster) -> Result<()> {
+pub(super) fn check_restore_file(
+    cluster: &ConsulCluster,
+    keys: Option<&PrivateKeys>,
+) -> Result<()> {
     let Some(file) = restore_file(cluster) else {
         return Ok(());
     };
-    let name = || format!("spec.restoreFrom: {}", file.display());
-    let bytes = read_file(file).with_context(name)?;
-    check(&bytes.into()).with_context(name)?;
+    open(file, keys).with_context(|| format!("spec.restoreFrom: {}", file.display()))?;
     Ok(())
 }
 
@@ -106,19 +98,29 @@ pub(super) fn check_restore_file(cluster: &ConsulCluster) -> Result<()> {
 pub(super) async fn restore_initial(
     local: &mut Local,
     observed: &Observed,
+    keys: Option<&PrivateKeys>,
 ) -> Result<Option<String>> {
+    let status = local.cluster().status.clone().unwrap_or_default();
+    if let Some(restored) = &status.restored
+        && local.cluster().spec.restore_from.is_some()
+        && matches!(restored.phase, JobPhase::Running | JobPhase::Failed)
+    {
+        bail!(
+            "spec.restoreFrom: the restore did not complete ({}): run `agent snapshot restore FILE` if the data is missing, and then \
+             remove spec.restoreFrom",
+            restored.message.as_deref().unwrap_or_default()
+        );
+    }
     let Some(file) = restore_file(local.cluster()).map(Path::to_owned) else {
         return Ok(None);
     };
-    let status = local.cluster().status.clone().unwrap_or_default();
     if status.bootstrap_server.is_none() {
         let text = "skipped: the servers already had data";
         note(local, JobPhase::Completed, text)?;
         return Ok(Some(format!("spec.restoreFrom: {text}")));
     }
 
-    let bytes = bytes::Bytes::from(read_file(&file)?);
-    let about = check(&bytes)?;
+    let (about, bytes) = open(&file, keys)?;
     let client = leader(local, observed)?;
     note(local, JobPhase::Running, "started; the result is unknown")?;
 
@@ -158,8 +160,4 @@ fn note(local: &mut Local, phase: JobPhase, message: &str) -> Result<()> {
         message: Some(message.to_owned()),
     });
     Ok(local.save_status(status)?)
-}
-
-fn read_file(path: &std::path::Path) -> std::io::Result<Vec<u8>> {
-    agent_env::bounded_file::read_snapshot(path, archive::check_start)
 }

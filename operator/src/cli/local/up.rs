@@ -4,6 +4,7 @@ use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
+use agent_encryption::PrivateKeys;
 use agent_types::colour::Tone;
 use anyhow::{Result, bail};
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -61,6 +62,9 @@ pub(in crate::cli) struct Args {
     /// 127.0.0.1]
     #[arg(long, value_name = "IP")]
     bind_base: Option<Ipv4Addr>,
+    /// File with the private key of an encrypted snapshot in spec.restoreFrom
+    #[arg(long, value_name = "FILE")]
+    private_key: Option<PathBuf>,
 }
 
 /// Runs the sub-command.
@@ -147,6 +151,8 @@ struct Up {
     local: Local,
     progress: Progress,
     file: Option<File>,
+    /// The keys for `spec.restoreFrom`.
+    keys: Option<PrivateKeys>,
     detach: bool,
     steady: bool,
     ever_steady: bool,
@@ -179,6 +185,11 @@ impl Up {
             (None, None) => operator_api::crd::read(DEFAULT_CLUSTER)?,
         };
         warn(&cluster);
+        let keys = args
+            .private_key
+            .as_deref()
+            .map(PrivateKeys::read)
+            .transpose()?;
 
         let agent = args
             .agent
@@ -195,7 +206,11 @@ impl Up {
             None => locate::path(&name, args.dir.as_deref()),
         };
         if !locate::is_cluster(&dir) {
-            check_new(&cluster, args.bind_base.unwrap_or(address::BASE))?;
+            check_new(
+                &cluster,
+                args.bind_base.unwrap_or(address::BASE),
+                keys.as_ref(),
+            )?;
         }
 
         let cluster_dir = ClusterDir::open(&dir)?;
@@ -223,7 +238,7 @@ impl Up {
 
         let status = before.and_then(|before| before.status.clone());
         let cluster = ConsulCluster { status, ..cluster };
-        snapshot::check_restore_file(&cluster)?;
+        snapshot::check_restore_file(&cluster, keys.as_ref())?;
         let mut local = Local::new(cluster_dir, state, program, base, cluster);
         check_addresses(&mut local)?;
         // From here on `locate::is_cluster` recognizes the directory.
@@ -233,6 +248,7 @@ impl Up {
             local,
             progress: Progress::new(),
             file,
+            keys,
             detach: args.detach,
             steady: false,
             ever_steady: false,
@@ -266,7 +282,8 @@ impl Up {
             let pause = match &step {
                 Step::Steady => {
                     if let Some(said) =
-                        snapshot::restore_initial(&mut self.local, &observed).await?
+                        snapshot::restore_initial(&mut self.local, &observed, self.keys.as_ref())
+                            .await?
                     {
                         self.progress.step(&said);
                     }

@@ -1,5 +1,7 @@
 //! Snapshots without Kubernetes: a cluster is saved to a file, and a new cluster is restored from it, once.
 
+use tests::run;
+
 use super::local::{LocalCluster, path};
 
 #[test]
@@ -21,6 +23,11 @@ fn a_new_cluster_restores_a_snapshot_file_once() {
         output.starts_with("Saved and verified snapshot to index "),
         "{output}"
     );
+    let key = old.folder.path().join("backup.key");
+    let public = run("agent", &["snapshot", "keygen", path(&key)]).success();
+    run("agent", &["snapshot", "inspect", path(&file)]).success();
+    old.operator("snapshot", &["--recipient", public.trim(), path(&file)])
+        .success();
     old.operator("down", &[]).success();
     let output = old.operator("snapshot", &[path(&file)]).failure();
     assert!(output.contains("the cluster has no leader"), "{output}");
@@ -29,7 +36,12 @@ fn a_new_cluster_restores_a_snapshot_file_once() {
         "{{servers: 1, restoreFrom: {{file: {}}}}}",
         file.display()
     ));
-    let output = new.operator("up", &["--detach"]).success();
+    let output = new.operator("up", &["--detach"]).failure();
+    assert!(output.contains("with --private-key FILE"), "{output}");
+    assert!(new.agents().is_empty());
+    let output = new
+        .operator("up", &["--detach", "--private-key", path(&key)])
+        .success();
     assert!(output.contains("restored to index "), "{output}");
     assert!(has(&new, "before"));
     assert_eq!(new.status()["status"]["restored"]["phase"], "Completed");

@@ -7,7 +7,7 @@ use super::*;
 
 const ROOT: &str = "11111111-1111-4111-8111-111111111111";
 
-fn start(agent: &Agent, flags: &[&str]) -> Process {
+pub(super) fn start(agent: &Agent, flags: &[&str]) -> Process {
     let mut command = Command::new(binary("agent"));
     command
         .args([
@@ -22,7 +22,7 @@ fn start(agent: &Agent, flags: &[&str]) -> Process {
     Process::start("snapshots", command)
 }
 
-fn wait_for_check(agent: &Agent, status: &str, part: &str) {
+pub(super) fn wait_for_check(agent: &Agent, status: &str, part: &str) {
     eventually(&format!("a check is {status} with {part:?}"), || {
         let checks = agent.json(&format!("/v1/agent/checks?token={ROOT}"));
         let mut all = checks.as_object().expect("a map").values();
@@ -79,6 +79,7 @@ fn snapshot_rotation_deletes_nothing_on_storage_errors_and_keeps_other_clusters_
                 &endpoint,
                 "-aws-s3-bucket=bucket",
                 "-retain=2",
+                "-no-encryption",
                 "-max-failures=1",
             ],
         );
@@ -120,7 +121,7 @@ fn snapshot_agent_check_is_critical_until_its_token_file_has_a_token_with_sessio
     .expect("room");
     let token = format!("-token-file={}", file.display());
     let path = format!("-local-path={}", cluster.path("saved").display());
-    let _process = start(agent, &[&token, &path, "-interval=200ms"]);
+    let _process = start(agent, &[&token, &path, "-interval=200ms", "-no-encryption"]);
     wait_for_check(agent, "critical", "session:write");
     fs::write(&file, ROOT).expect("room");
     wait_for_check(agent, "passing", "consul-");

@@ -7,14 +7,14 @@ use serde_json::Value;
 
 use crate::api::{ApiFlags, ServerFlags};
 use crate::document_file::DocumentFile;
-use crate::snapshot::{EncryptionFlags, S3_HELP, S3Flags};
+use crate::snapshot::{EncryptionFlags, S3_HELP, S3Flags, ServerEncryptionFlags};
 use crate::{Failure, Io, flags};
 use agent_backup::s3::{Retries, S3};
 use agent_backup::{Destination, Policy, Storage};
 use agent_types::duration::GoDuration;
 
 /// Each key of the block `snapshot_agent`, and the equivalent flag.
-const KEYS: [(&str, &str); 27] = [
+const KEYS: [(&str, &str); 29] = [
     ("http_addr", "http-addr"),
     ("token", "token"),
     ("token_file", "token-file"),
@@ -31,6 +31,8 @@ const KEYS: [(&str, &str); 27] = [
     ("snapshot.deregister_after", "deregister-after"),
     ("snapshot.lock_key", "lock-key"),
     ("snapshot.max_failures", "max-failures"),
+    ("encryption.recipients", "recipient"),
+    ("encryption.disabled", "no-encryption"),
     ("local_storage.path", "local-path"),
     ("aws_storage.access_key_id", "aws-access-key-id"),
     ("aws_storage.secret_access_key", "aws-secret-access-key"),
@@ -48,8 +50,9 @@ const KEYS: [(&str, &str); 27] = [
 ];
 
 /// Key prefixes that belong to the snapshot agent, used to detect keys outside the block `snapshot_agent`.
-const BLOCKS: [&str; 4] = [
+const BLOCKS: [&str; 5] = [
     "snapshot",
+    "encryption.",
     "local_storage",
     "aws_storage",
     "backup_destinations",
@@ -61,9 +64,9 @@ const DESTINATIONS: [&str; 2] = ["local_storage.path", "aws_storage.s3_bucket"];
 /// Consul keys that have no effect here and are safe to ignore.
 const IGNORED: [&str; 3] = ["log.", "license_path", "snapshot.local_scratch_path"];
 
-/// Saves a snapshot at an interval, to a directory or to S3, and deletes old ones. An unchanged state is not saved again. If
-/// several such processes run, only the one that holds a lock saves. A failure shows as a critical check of the service
-/// consul-snapshot.
+/// Saves a snapshot at an interval, to a directory or to S3, and deletes old ones. It needs -recipient or -no-encryption. An
+/// unchanged state is not saved again. If several such processes run, only the one that holds a lock saves. A failure shows as a
+/// critical check of the service consul-snapshot.
 #[derive(Args)]
 #[command(after_help = S3_HELP.split_once(". ").map(|(_, credentials)| credentials))]
 pub(crate) struct Settings {
@@ -116,7 +119,9 @@ pub(crate) struct Settings {
     #[command(flatten)]
     s3: S3Flags,
     #[command(flatten)]
-    encryption: EncryptionFlags,
+    pub(super) encryption: EncryptionFlags,
+    #[command(flatten)]
+    server_encryption: ServerEncryptionFlags,
 }
 
 impl Settings {
@@ -206,6 +211,10 @@ impl Settings {
 
         all.retain(|flag| !flag.ends_with('=') || flag.matches('=').count() > 1);
         let mut settings: Self = flags::parse(&[&all, args].concat())?;
+        // The flags replace the files' choice as a whole. Otherwise a former recipient in a file could still read new snapshots.
+        if self.encryption.are_given() {
+            settings.encryption = self.encryption;
+        }
         if settings.aws_s3_bucket.is_some()
             && settings.local_path.as_ref().is_some_and(|path| path != ".")
         {
@@ -248,12 +257,13 @@ impl Settings {
             interval: self.interval.0,
             lock_key: self.lock_key.clone(),
             service: self.service.clone(),
+            encryption: self.encryption.read()?,
         };
         Ok(Storage::new(self.destination(io)?, policy))
     }
 
     fn destination(&self, io: &Io<'_>) -> Result<Destination, Failure> {
-        let encryption = self.encryption.read()?;
+        let encryption = self.server_encryption.read()?;
         let Some(bucket) = &self.aws_s3_bucket else {
             if encryption.is_some() {
                 return Err(Failure::Usage(
