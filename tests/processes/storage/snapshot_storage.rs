@@ -4,8 +4,10 @@
 use std::net::SocketAddr;
 use std::process::Command;
 
+use agent_client::archive;
+use agent_state::Store;
 use serde_json::{Value, json};
-use tests::{Cluster, Output, binary};
+use tests::{Agent, Cluster, Output, binary, eventually};
 
 use super::key_pair::KeyPair;
 use super::s3::{self, KEY, SECRET, TOKEN};
@@ -112,6 +114,16 @@ impl Fixture {
         names.sort();
         names
     }
+}
+
+/// Waits until the first leader has stored the cluster ID. An earlier snapshot would count as one of another cluster.
+pub(super) fn wait_for_cluster_id(agent: &Agent, token: &str) {
+    eventually("a snapshot has the cluster ID", || {
+        let reply = agent.get(&format!("/v1/snapshot?token={token}"));
+        let (_, state) = archive::read(&reply.body.into()).map_err(|error| error.to_string())?;
+        let store = Store::decode(&state).expect("a state");
+        store.cluster_id().ok_or("none".to_owned())
+    });
 }
 
 #[test]

@@ -5,6 +5,7 @@ use std::os::unix::fs::FileExt as _;
 use super::failures::{start, wait_for_check};
 use super::*;
 use crate::storage::key_pair::KeyPair;
+use crate::storage::snapshot_storage::wait_for_cluster_id;
 
 #[test]
 fn without_a_choice_of_encryption_only_a_plain_series_is_continued() {
@@ -70,7 +71,7 @@ fn encrypted_snapshots_are_rotated_and_an_unchanged_state_is_skipped() {
         directory.join(format!("consul-{number}.snap"))
     });
     for (file, of) in earlier.iter().zip([&cluster, &other, &cluster]) {
-        of["A"].wait_for_cluster_tag();
+        wait_for_cluster_id(&of["A"], "");
         let arguments = ["snapshot", "save", &key.recipient, &file.to_string_lossy()];
         of["A"].cli(&arguments).success();
     }

@@ -13,6 +13,7 @@ fn start_with_acls(cluster: &mut Cluster, root: &str) {
     );
     cluster["A"].start(&["-server", "-bootstrap", &acl]);
     cluster["A"].wait_for_token(root);
+    wait_for_cluster_id(&cluster["A"], root);
 }
 
 #[test]
@@ -73,7 +74,7 @@ fn a_lost_cluster_comes_back_with_only_the_private_key_and_the_credentials_of_th
 fn listing_continues_past_a_thousand_objects_and_needs_no_key() {
     let fixture = Fixture::new();
     let agent = &fixture.cluster["A"];
-    agent.wait_for_cluster_tag();
+    wait_for_cluster_id(agent, "");
     let key = KeyPair::new(&fixture.cluster, "key");
     let directory = fixture.cluster.path("buckets/keep/nightly");
     // The file is larger than the part that a listing reads.
@@ -117,7 +118,7 @@ fn listing_continues_past_a_thousand_objects_and_needs_no_key() {
 fn restore_does_not_guess_which_snapshot_is_the_newest() {
     let fixture = Fixture::new();
     let agent = &fixture.cluster["A"];
-    agent.wait_for_cluster_tag();
+    wait_for_cluster_id(agent, "");
     let key = KeyPair::new(&fixture.cluster, "key");
     let directory = fixture.cluster.path("buckets/keep/nightly");
     let refuses = |wanted: &str| {
@@ -154,7 +155,7 @@ fn restore_does_not_guess_which_snapshot_is_the_newest() {
     refuses("but it cannot be read");
 
     let other = Fixture::new();
-    other.cluster["A"].wait_for_cluster_tag();
+    wait_for_cluster_id(&other.cluster["A"], "");
     let of_other = directory.join("other.snap").display().to_string();
     other.snapshot(&["save", &of_other]).success();
     refuses("2 clusters, whose newest are other.snap (taken ");
