@@ -1,8 +1,9 @@
-//! Errors of the commands that read, write and delete snapshots.
+//! Errors of reading, writing and deleting snapshots.
 
 use std::io;
 use std::path::PathBuf;
 
+use hyper::StatusCode;
 use tokio::task::JoinError;
 
 use super::s3;
@@ -11,17 +12,24 @@ use agent_state::DecodeError;
 
 /// Why a snapshot cannot be read, written or deleted.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Error {
+#[expect(missing_docs, reason = "each message says what its variant is")]
+pub enum Error {
     #[error("invalid S3 location {0:?}: expected s3://BUCKET/KEY")]
     InvalidLocation(String),
-    #[error("-aws-s3-kms-key contradicts -aws-s3-enable-kms=false: remove one of them")]
-    KmsKeyWithoutKms,
+    #[error("invalid destination {0:?}: expected a directory or s3://BUCKET/PREFIX/")]
+    InvalidDestination(String),
+    #[error("{place} holds more than {max} files: delete old ones, or name the file to restore")]
+    TooManyFiles { place: String, max: usize },
     #[error(
-        "-aws-s3-kms-key must be the ID, alias or ARN of a key: 1 to 2048 characters without spaces"
+        "snapshots hold all tokens and the CA's private key: to encrypt them, give -recipient a public key from 'agent snapshot keygen', or else give -no-encryption"
     )]
-    InvalidKmsKey,
-    #[error("server-side encryption does not apply to a directory: set -aws-s3-bucket")]
-    EncryptionWithoutBucket,
+    EncryptionNotChosen,
+    #[error(
+        "the snapshot is encrypted: give its private key with -private-key FILE, or on Kubernetes with privateKeySecret"
+    )]
+    NoPrivateKey,
+    #[error(transparent)]
+    Encryption(#[from] agent_encryption::Error),
 
     #[error(transparent)]
     Download(#[from] agent_client::Error),
@@ -54,7 +62,17 @@ pub(super) enum Error {
     NotRead { name: String, source: Box<Error> },
     #[error("{name} was not deleted: {source}")]
     NotDeleted { name: String, source: Box<Error> },
-    /// The flag `-delete` refers to the snapshot that was just saved.
-    #[error("it is the new snapshot")]
-    DeletesNewSnapshot,
+}
+
+impl Error {
+    /// Whether a read failed for a reason that may not apply to other files, such as a permission or an archived object.
+    pub(crate) fn concerns_one_file(&self) -> bool {
+        match self {
+            Self::File(_) => true,
+            Self::S3(s3::Error::Refused { status, .. }) => {
+                matches!(*status, StatusCode::FORBIDDEN | StatusCode::NOT_FOUND)
+            }
+            _ => false,
+        }
+    }
 }
