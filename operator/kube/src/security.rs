@@ -2,14 +2,16 @@
 
 use std::sync::Arc;
 
-use agent_client::api::acl;
+use agent_client::api::{Request, acl};
 use k8s_openapi::api::core::v1::{Pod, Secret};
+use serde_json::Value;
 
 use super::agents::{AgentCredentials, Agents, Target};
 use super::targets::{ready_servers, recorded_leader};
 use super::{Error, Shared, names, pod_status};
 use operator_api::crd::{ConsulCluster, Stage, condition};
-use operator_plan::security::token_rotation::{KnownToken, State, after_rotation};
+use operator_plan::security::foreign_tokens::{self, AclListing};
+use operator_plan::security::token_rotation::{KnownToken, State, TokenOp, after_rotation};
 use operator_plan::security::{self, ClusterSecrets, Data, agent_files, certificate_name};
 
 /// Returns a function that selects the credentials for an agent from its pod's ports and arguments.
@@ -78,7 +80,8 @@ pub fn data(secret: Secret) -> Data {
         .collect()
 }
 
-/// Whether the leader confirms that no former management token has permissions. True if there are none.
+/// Whether the leader confirms that no former management token has permissions, and that the tokens of other clusters' operators
+/// are gone.
 ///
 /// # Errors
 /// An API error, or the cluster's Secret is damaged.
@@ -91,7 +94,7 @@ pub async fn are_former_tokens_revoked(
         return Ok(true);
     }
     let (servers, secrets) = ready_servers(&shared.client, namespace, cluster).await?;
-    let Some(state) = secrets.as_ref().and_then(after_rotation) else {
+    let Some(secrets) = secrets else {
         return Ok(true);
     };
 
@@ -100,8 +103,43 @@ pub async fn are_former_tokens_revoked(
     let Some(leader) = servers.iter().find(|server| Some(&*server.node) == leader) else {
         return Ok(false);
     };
+    let removals = foreign_token_removals(&shared.agents, leader, cluster, &secrets).await;
+    if !removals.is_ok_and(|removals| removals.is_empty()) {
+        return Ok(false);
+    }
+
+    let Some(state) = after_rotation(&secrets) else {
+        return Ok(true);
+    };
     let known = known_tokens(&shared.agents, leader, cluster, state).await;
     Ok(known.is_some_and(|known| state.revocations(&known).is_empty()))
+}
+
+/// The [`foreign_tokens::removals`] that are due. Tokens are listed only while the agents' token is missing.
+///
+/// # Errors
+/// The leader did not list its tokens or policies.
+pub async fn foreign_token_removals(
+    agents: &Agents,
+    leader: &Target,
+    cluster: &ConsulCluster,
+    secrets: &ClusterSecrets,
+) -> Result<Vec<TokenOp>, Error> {
+    if agents.knows_token(leader, &secrets.tokens.agent).await {
+        return Ok(Vec::new());
+    }
+
+    let management = Some(secrets.tokens.management.as_str());
+    let read = async |request: Request<Value>| -> Result<Value, Error> {
+        let response = Box::pin(agents.call(leader, request, management)).await?;
+        Ok(serde_json::from_str(&response)?)
+    };
+    let listing = AclListing {
+        tokens: read(acl::list(acl::Kind::Token)).await?,
+        policies: read(acl::list(acl::Kind::Policy)).await?,
+        replication: read(acl::replication()).await?,
+    };
+    Ok(foreign_tokens::removals(cluster, secrets, &listing))
 }
 
 /// The current and former management tokens that exist. `None` if the leader gives no definite answer for one of them.

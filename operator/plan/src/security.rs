@@ -14,6 +14,7 @@ mod cluster_secrets;
 mod decide;
 mod external_agents;
 pub mod federation;
+pub mod foreign_tokens;
 mod gossip_key;
 mod issue;
 mod rebuild;

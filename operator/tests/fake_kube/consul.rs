@@ -128,6 +128,15 @@ impl ConsulObjects {
             let policies = self.acl.iter().filter(|((of, _), _)| of == "policy");
             return Some(ok(&policies.map(|(_, policy)| policy.clone()).collect()));
         }
+        if kind == "tokens" {
+            let tokens = self.acl.iter().filter(|((of, _), _)| of == "token");
+            return Some(ok(&tokens
+                .map(|(_, token)| self.shown(token.clone()))
+                .collect()));
+        }
+        if kind == "replication" {
+            return Some(ok(&json!({"Enabled": false, "SourceDatacenter": ""})));
+        }
         if kind == "binding-rules" {
             let method = parameter(call.query, "authmethod");
             let rules = self.acl.values().filter(|rule| {
@@ -271,7 +280,13 @@ impl ConsulObjects {
         let field = id_field(kind);
         match &found {
             Some(found) => {
-                for kept in [field, "SecretID", "CreateTime", "ExpirationTime"] {
+                for kept in [
+                    field,
+                    "SecretID",
+                    "CreateIndex",
+                    "CreateTime",
+                    "ExpirationTime",
+                ] {
                     if !found[kept].is_null() {
                         object[kept] = found[kept].clone();
                     }
@@ -309,6 +324,7 @@ impl ConsulObjects {
         if object["SecretID"].is_null() {
             object["SecretID"] = id(1_000_000 + self.index);
         }
+        object["CreateIndex"] = json!(self.index);
         object["CreateTime"] = json!(self.now.to_string());
         if let Some(ttl) = object["ExpirationTTL"].as_str() {
             let ttl = SignedDuration::try_from(duration::parse(ttl).unwrap()).unwrap();

@@ -1,6 +1,7 @@
 //! Snapshots, schedules and restores against the in-memory Kubernetes. A Job's work is simulated by setting the termination
 //! message of its pod.
 
+mod foreign_tokens;
 mod restore_tests;
 mod restores;
 

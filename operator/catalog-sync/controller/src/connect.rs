@@ -20,6 +20,7 @@ use operator_catalog_sync::Blocker;
 use operator_catalog_sync::access::{AclNames, acl_rules};
 use operator_kube::agents::{AgentCredentials, Reach, Target};
 use operator_kube::find_server;
+use operator_plan::security::foreign_tokens::SYNC_TOKEN;
 
 /// The condition reason while a Secret of `spec.external` cannot be used.
 pub(super) const SECRET_MISSING: &str = "SecretMissing";
@@ -173,7 +174,7 @@ impl Task {
         // Lock, because both directions connect at the same time.
         let _only_one = self.token_lock.lock().await;
         let names = AclNames::of(owner);
-        let description = format!("Catalog sync {}, managed by the operator", self.key);
+        let description = format!("{}{}{}", SYNC_TOKEN.0, self.key, SYNC_TOKEN.1);
         let wanted = NewPolicy {
             name: names.policy.clone(),
             description: description.clone(),

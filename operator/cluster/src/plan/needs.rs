@@ -7,8 +7,9 @@ use crate::agents::Target;
 use crate::observe::observe;
 use crate::snapshot::Snapshot;
 use operator_api::crd::{Stage, condition};
-use operator_backup::initial_restore;
+use operator_backup::{data_copy, initial_restore};
 use operator_plan::plan::{Scope, Step, Task, Waiting};
+use operator_plan::security::token_rotation::after_rotation;
 
 /// The details to read.
 pub(crate) struct Needs {
@@ -23,6 +24,7 @@ pub(crate) struct Needs {
     pub node_permissions: bool,
     pub security: bool,
     pub management_tokens: bool,
+    pub foreign_tokens: bool,
     pub node_agent_settings: bool,
     /// Names of the failed members that may be node agents without a pod.
     pub failed_node_agents: Option<Vec<String>>,
@@ -46,6 +48,7 @@ impl Needs {
         let security = scopes.any(|scope| has_task(Task::Secure(scope)));
         let secrets = snapshot.secrets.own.as_ref();
         let enforces_acls = secrets.is_some_and(|secrets| secrets.stages.acl == Stage::Full);
+        let is_rotated = secrets.and_then(after_rotation).is_some();
         let rotates_ca = security
             && secrets.is_some_and(|secrets| secrets.next.is_some())
             && snapshot.cluster.spec.ca_bundle().is_some();
@@ -66,8 +69,11 @@ impl Needs {
             protection: is_probe_due(snapshot, &decision.step),
             node_permissions: recovery.replace_lost_server_after_seconds.is_some(),
             security,
-            management_tokens: has_task(Task::RevokeFormerTokens)
+            management_tokens: (is_rotated && has_task(Task::RevokeFormerTokens))
                 || (enforces_acls && has_task(Task::Secure(Scope::All))),
+            // A copy keeps all tokens, even if it finishes before the agents' token is created.
+            foreign_tokens: has_task(Task::RevokeFormerTokens)
+                && !data_copy::is_open(&snapshot.cluster),
             node_agent_settings: has_task(Task::ReloadNodeAgents),
             failed_node_agents: decision.upkeep.iter().find_map(|task| match task {
                 Task::ForgetNodeAgents(failed) => Some(failed.clone()),

@@ -9,7 +9,10 @@ use crate::snapshot::TokenState;
 use operator_api::crd::Stage;
 use operator_apply::{Call, Stop, Write};
 use operator_plan::plan::{Scope, Task as Upkeep};
-use operator_plan::security::token_rotation::{TokenOp, after_rotation, description};
+use operator_plan::security::foreign_tokens::FOREIGN_TOKEN;
+use operator_plan::security::token_rotation::{
+    MANAGEMENT_POLICY, TokenOp, after_rotation, description,
+};
 use operator_plan::security::{self, Action, ClusterSecrets, KeyOp};
 
 /// Names, descriptions and rules of the ACL policies for the agents' tokens.
@@ -122,6 +125,21 @@ pub(super) fn token_repairs(context: &Context<'_>) -> Vec<TokenOp> {
     Vec::new()
 }
 
+/// The task that removes the tokens of another cluster's operator. `None` if there are none.
+pub(super) fn remove_foreign_tokens(context: &Context<'_>) -> Option<Task> {
+    let writes = match context.snapshot.details.foreign_tokens.as_ref()? {
+        Ok(removals) if removals.is_empty() => return None,
+        Ok(removals) => {
+            let writes = removals.iter().map(|op| change_token(context, op));
+            writes
+                .collect::<Result<Vec<_>, _>>()
+                .map(|all| all.into_iter().flatten().collect())
+        }
+        Err(error) => Err(Error::NotYet(error.clone())),
+    };
+    Some(Task::attempt(Purpose::Revocation, writes))
+}
+
 pub(super) fn change_token(context: &Context<'_>, op: &TokenOp) -> Result<Vec<Write>, Error> {
     let request = match op {
         TokenOp::Create(secret) => {
@@ -133,6 +151,14 @@ pub(super) fn change_token(context: &Context<'_>, op: &TokenOp) -> Result<Vec<Wr
                 ..NewToken::default()
             };
             acl::update(acl::Kind::Token, accessor, &without_policies)
+        }
+        TokenOp::MarkForeign(accessor) => {
+            let marked = NewToken {
+                description: FOREIGN_TOKEN.to_owned(),
+                policies: vec![Link::Name(MANAGEMENT_POLICY.to_owned())],
+                ..NewToken::default()
+            };
+            acl::update(acl::Kind::Token, accessor, &marked)
         }
         TokenOp::Delete(accessor) => acl::delete(acl::Kind::Token, accessor),
     };
@@ -185,6 +211,10 @@ fn create_tokens(context: &Context<'_>, own: &ClusterSecrets, purpose: &Purpose)
     let states = answers.map(|answers| answers.tokens).unwrap_or_default();
     let secrets = [&own.tokens.agent, &own.tokens.dns];
     for ((policy, secret), state) in POLICIES.into_iter().zip(secrets).zip(states) {
+        // The agents' token comes last, because its absence shows that foreign tokens may be left.
+        if *secret == own.tokens.agent && remove_foreign_tokens(context).is_some() {
+            continue;
+        }
         tasks.push(Task::attempt(
             purpose.clone(),
             create_token(context, policy, secret, state),
@@ -226,7 +256,7 @@ fn management_token(context: &Context<'_>, secret: &str) -> NewToken {
         context,
         secret,
         &description(context.cluster),
-        "global-management",
+        MANAGEMENT_POLICY,
     )
 }
 

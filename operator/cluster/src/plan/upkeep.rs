@@ -65,14 +65,15 @@ fn tasks_of(
         )],
         Upkeep::RevokeFormerTokens => {
             let repairs = security::token_repairs(context);
-            if !repairs.is_empty() {
+            let removal = security::remove_foreign_tokens(context);
+            if !repairs.is_empty() || removal.is_some() {
                 notes.requeue_within(LATER);
             }
             // Each repair is a task of its own, so that old tokens are revoked even if creating a token fails.
             let task = |repair| {
                 Task::attempt(Purpose::Revocation, security::change_token(context, repair))
             };
-            repairs.iter().map(task).collect()
+            repairs.iter().map(task).chain(removal).collect()
         }
         Upkeep::Secure(scope) => secure(context, *scope, keys, notes),
         Upkeep::SaveFederation(changed) => {

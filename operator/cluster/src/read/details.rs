@@ -53,6 +53,10 @@ impl Reader<'_> {
         if needs.management_tokens {
             details.management_tokens = self.management_tokens(snapshot, leader).boxed().await;
         }
+        if needs.foreign_tokens {
+            let answers = details.security.as_ref();
+            details.foreign_tokens = self.foreign_tokens(snapshot, leader, answers).boxed().await;
+        }
         if let Some(leader) = leader
             && needs.node_agent_settings
         {

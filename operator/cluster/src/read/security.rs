@@ -15,10 +15,10 @@ use crate::agents::Target;
 use crate::names;
 use crate::snapshot::{DaemonAnswers, SecurityAnswers, Snapshot, TokenState};
 use operator_api::crd::Stage;
-use operator_kube::security::known_tokens;
+use operator_kube::security::{foreign_token_removals, known_tokens};
 use operator_plan::observe::{Datacenter, tls_files};
 use operator_plan::security::federation::{self, DATACENTERS_MAX, Record, Records};
-use operator_plan::security::token_rotation::KnownToken;
+use operator_plan::security::token_rotation::{KnownToken, TokenOp};
 use operator_plan::security::{self, ClusterSecrets};
 
 impl Reader<'_> {
@@ -70,6 +70,21 @@ impl Reader<'_> {
             Some(state) => known_tokens(self.agents, leader?, &snapshot.cluster, state).await,
             None => Some(Vec::new()),
         }
+    }
+
+    /// See [`foreign_token_removals`]. `None` without a leader, or if `answers` already confirm the agents' token.
+    pub(super) async fn foreign_tokens(
+        &self,
+        snapshot: &Snapshot,
+        leader: Option<&Target>,
+        answers: Option<&SecurityAnswers>,
+    ) -> Option<Result<Vec<TokenOp>, String>> {
+        if answers.is_some_and(|answers| answers.tokens[0] == TokenState::Known) {
+            return None;
+        }
+        let secrets = snapshot.secrets.own.as_ref()?;
+        let removals = foreign_token_removals(self.agents, leader?, &snapshot.cluster, secrets);
+        Some(removals.await.map_err(|error| error.to_string()))
     }
 
     async fn token_state(

@@ -225,7 +225,7 @@ impl Results {
             Purpose::NodeAgents => self.await_agents(input.intent, error.to_string()),
             Purpose::Revocation => {
                 self.failures.push(LogLine::Warning(format!(
-                    "cannot change a management token: {error}"
+                    "cannot revoke the tokens that a restore may have brought back: {error}"
                 )));
             }
             Purpose::Reconnect | Purpose::BestEffort => {

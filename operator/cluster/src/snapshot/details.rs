@@ -13,7 +13,7 @@ use crate::objects::Kind;
 use operator_api::crd::ConsulRestore;
 use operator_kube::requests::Refused;
 use operator_plan::security::federation::Records;
-use operator_plan::security::token_rotation::KnownToken;
+use operator_plan::security::token_rotation::{KnownToken, TokenOp};
 
 /// Objects and answers that only some plans need. A field has its default value if it was not read.
 #[derive(Default)]
@@ -37,6 +37,8 @@ pub(crate) struct Details {
     pub security: Option<SecurityAnswers>,
     /// The current and former management tokens that exist.
     pub management_tokens: Option<Vec<KnownToken>>,
+    /// The changes that remove the tokens of another cluster's operator, or why they are unknown.
+    pub foreign_tokens: Option<Result<Vec<TokenOp>, String>>,
     /// The node agents that have not loaded their current files, or why that is unknown.
     pub outdated_node_agents: Option<Result<OutdatedAgents, String>>,
     /// The names of the failed node agents that no longer have a pod. `None` if that is unknown.

@@ -6,7 +6,7 @@
 use super::{ClusterState, FederationCheck, Stall, Step, Waiting};
 use crate::observe::{GossipStatus, Replication};
 use crate::security::{self, ClusterSecrets, Stages, UserSecrets, token_rotation};
-use operator_api::crd::ConsulCluster;
+use operator_api::crd::{ConsulCluster, Stage};
 use operator_api::names;
 
 /// The input for choosing the upkeep tasks.
@@ -32,7 +32,7 @@ pub enum Task {
     CreateSecrets,
     /// Create the management token again, because the leader does not know it.
     RegainAccess,
-    /// Revoke the former management tokens that a restore has brought back.
+    /// Revoke the former management tokens, and delete the tokens of another cluster's operator, that a restore has brought.
     RevokeFormerTokens,
     /// Carry out the next security action within this scope.
     Secure(Scope),
@@ -211,9 +211,9 @@ impl Upkeep<'_> {
     }
 
     fn revoke(&self) -> Option<Task> {
-        token_rotation::after_rotation(self.secrets?)?;
+        let has_acls = self.secrets?.stages.acl > Stage::Disabled;
         let is_own_data = self.state.observed.foreign_volumes.is_none();
-        is_own_data.then_some(Task::RevokeFormerTokens)
+        (has_acls && is_own_data).then_some(Task::RevokeFormerTokens)
     }
 
     fn record_verification(&self) -> Option<Task> {

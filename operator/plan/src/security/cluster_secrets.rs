@@ -104,6 +104,20 @@ pub struct Tokens {
     pub client_recovery: String,
 }
 
+impl Tokens {
+    /// Whether this is the secret ID of one of the cluster's current or revoked ACL tokens.
+    pub(super) fn contains(&self, secret: &str) -> bool {
+        let is_rotated = self
+            .rotation
+            .as_ref()
+            .is_some_and(|state| state.contains(secret));
+        is_rotated
+            || [&self.management, &self.agent, &self.dns]
+                .into_iter()
+                .any(|own| own == secret)
+    }
+}
+
 impl fmt::Debug for ClusterSecrets {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "ClusterSecrets({:?})", self.stages)

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 pub use export::Export;
-pub use record::{DATACENTERS_MAX, Record, policy_name};
+pub use record::{DATACENTERS_MAX, Record, datacenter_of_policy, policy_name};
 
 use super::{
     Action, ClusterSecrets, Evidence, Keyring, NextCertificates, UserSecrets, bundle, certificates,

@@ -9,6 +9,7 @@ use super::*;
 use operator_api::crd::{ConsulCluster, Stage};
 
 mod external_agents;
+mod foreign_tokens;
 mod issuer;
 mod rebuild;
 mod rotation;

@@ -14,6 +14,9 @@ use operator_api::crd::{ConsulCluster, Stage};
 /// Key under which the [`State`] is stored, both in the cluster's Secret and in the Secret that servers mount.
 pub(super) const FILE: &str = "tokens.json";
 
+/// Name of the built-in policy of management tokens.
+pub const MANAGEMENT_POLICY: &str = "global-management";
+
 /// Annotation that requests a new management token.
 const ROTATE_TOKEN: &str = "consulcluster.dev/rotate-token";
 
@@ -68,6 +71,10 @@ pub enum TokenOp {
     Create(String),
     /// Remove all permissions of the token with this accessor ID.
     Revoke(String),
+    /// Describe the management token with this accessor ID as that of another cluster's operator.
+    MarkForeign(String),
+    /// Describe the management token with this accessor ID as that of this cluster's operator.
+    MarkOwn(String),
     /// Delete the token with this accessor ID.
     Delete(String),
 }
@@ -82,7 +89,7 @@ impl KnownToken {
             secret: Secret(secret.to_owned()),
             accessor: accessor.to_owned(),
             has_permissions: !token["Policies"][0].is_null() || !token["Roles"][0].is_null(),
-            is_management: policies.any(|policy| policy["Name"] == "global-management"),
+            is_management: policies.any(|policy| policy["Name"] == MANAGEMENT_POLICY),
             is_borrowed: cluster.spec.secondary_of().is_some()
                 && accessor != accessor_in(&cluster.spec.agent_datacenter(), secret)
                 && token["Description"] != description(cluster),
@@ -136,6 +143,15 @@ impl State {
             .filter(|token| token.has_permissions)
             .map(|token| TokenOp::Revoke(token.accessor.clone()))
             .collect()
+    }
+
+    /// Whether a rotation has created, is creating or has revoked the token with this secret ID.
+    pub(super) fn contains(&self, secret: &str) -> bool {
+        let current = [&self.current.management, &self.current.operator];
+        self.watched()
+            .into_iter()
+            .chain(current)
+            .any(|own| own == secret)
     }
 
     /// The secret IDs of the tokens to look up for [`Evidence::management_tokens`].

@@ -23,6 +23,7 @@ const UNIQUE: &[&str] = &[
     "volumeName",
     // Consul assigns these, or replaces them.
     "AccessorID",
+    "CreateIndex",
     "CreateTime",
     "ExpirationTTL",
     "ExpirationTime",

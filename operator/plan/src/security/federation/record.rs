@@ -50,13 +50,18 @@ pub fn policy_name(datacenter: &str) -> String {
     format!("{PREFIX}{datacenter}")
 }
 
+/// The datacenter whose policy has this name. None for any other policy.
+pub fn datacenter_of_policy(name: &str) -> Option<&str> {
+    name.strip_prefix(PREFIX)
+}
+
 impl Record {
     /// The datacenter name and policy ID of each record policy in the response of `/v1/acl/policies`.
     pub fn listed(policies: &Value) -> impl Iterator<Item = (&str, &str)> {
         let policies = policies.as_array().into_iter().flatten();
         policies.filter_map(|policy| {
             Some((
-                policy["Name"].as_str()?.strip_prefix(PREFIX)?,
+                datacenter_of_policy(policy["Name"].as_str()?)?,
                 policy["ID"].as_str()?,
             ))
         })

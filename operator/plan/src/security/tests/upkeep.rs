@@ -42,7 +42,10 @@ fn upkeep(world: &World, step: &Step) -> (Vec<Task>, String) {
 #[test]
 fn rotations_are_deferred_and_reported_while_the_cluster_is_not_steady() {
     let mut world = World::new("{}", all(Stage::Full));
-    assert_eq!(upkeep(&world, &WAIT), (vec![], String::new()));
+    assert_eq!(
+        upkeep(&world, &WAIT),
+        (vec![Task::RevokeFormerTokens], String::new())
+    );
 
     let request = |what| (format!("consulcluster.dev/rotate-{what}"), "1".to_owned());
     let requests = ["token", "gossip-key", "authority"].map(request);
@@ -54,7 +57,8 @@ fn rotations_are_deferred_and_reported_while_the_cluster_is_not_steady() {
         (HIBERNATED, Some(Scope::Hibernated), "gossip key waits"),
         (WAIT, None, "token and the gossip key and the certificates"),
     ] {
-        let (tasks, message) = upkeep(&world, &step);
+        let (mut tasks, message) = upkeep(&world, &step);
+        tasks.retain(|task| *task != Task::RevokeFormerTokens);
         assert_eq!(tasks, Vec::from_iter(scope.map(Task::Secure)), "{step}");
         assert!(message.contains(waits), "{message}");
     }
