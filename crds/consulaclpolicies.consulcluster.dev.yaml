@@ -68,7 +68,7 @@ spec:
                 - Retain
                 type: string
               description:
-                description: 'Description of the policy. Default: the name of this resource and its namespace.'
+                description: Description of the policy. The operator appends the namespace and name of this resource.
                 maxLength: 1024
                 nullable: true
                 type: string

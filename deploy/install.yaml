@@ -76,7 +76,7 @@ spec:
                 - Retain
                 type: string
               description:
-                description: 'Description of the policy. Default: the name of this resource and its namespace.'
+                description: Description of the policy. The operator appends the namespace and name of this resource.
                 maxLength: 1024
                 nullable: true
                 type: string
@@ -256,7 +256,7 @@ spec:
                 - Retain
                 type: string
               description:
-                description: 'Description of the role. Default: the name of this resource and its namespace.'
+                description: Description of the role. The operator appends the namespace and name of this resource.
                 maxLength: 1024
                 nullable: true
                 type: string
@@ -480,7 +480,7 @@ spec:
                 - Retain
                 type: string
               description:
-                description: 'Description of the token. Default: the name of this resource and its namespace.'
+                description: Description of the token. The operator appends the namespace and name of this resource.
                 maxLength: 1024
                 nullable: true
                 type: string

@@ -5,13 +5,11 @@ use agent_types::document::normalize_key;
 use serde_json::{Map, Value, json};
 
 use super::ObjectKind;
+use super::mark::{self, OWNER};
 use operator_api::crd::{
     ConsulACLPolicySpec, ConsulACLRoleSpec, ConsulACLTokenSpec, ConsulConfigEntrySpec,
     DeletionPolicy, ManualChanges, NodeIdentity, ServiceIdentity,
 };
-
-/// Key in `Meta` of a config entry: namespace and name of the resource that it belongs to.
-pub(super) const OWNER: &str = "consulcluster.dev/resource";
 
 /// A spec of any kind.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -30,6 +28,8 @@ pub struct Content {
     pub deletion_policy: DeletionPolicy,
     /// The object in Consul's JSON.
     pub body: Value,
+    /// The description in the spec, without the owner mark.
+    pub description: String,
     /// Why the spec is invalid and cannot be sent to Consul.
     pub problem: Option<String>,
     /// For tokens: name of the Secret.
@@ -76,8 +76,9 @@ impl Content {
         resource: &str,
     ) -> Result<Self, serde_json::Error> {
         let owner = format!("{namespace}/{resource}");
-        let description = default_description(kind, &owner);
-        Ok(match kind {
+        let text = spec["description"].as_str().unwrap_or_default().to_owned();
+        let description = mark::description(kind, &text, &owner);
+        let content = match kind {
             ObjectKind::ConfigEntry => {
                 config_entry(serde_json::from_value(spec)?, resource, &owner)
             }
@@ -90,13 +91,12 @@ impl Content {
                 &description,
             ),
             ObjectKind::Token => token(serde_json::from_value(spec)?, resource, description),
+        };
+        Ok(Content {
+            description: text,
+            ..content
         })
     }
-}
-
-/// Default description of an ACL object. It also identifies the resource that created the object.
-pub(super) fn default_description(kind: ObjectKind, owner: &str) -> String {
-    format!("{} {owner}", kind.resource().kind)
 }
 
 /// The fixed name of a singleton config entry kind.
@@ -193,7 +193,7 @@ fn policy(spec: ConsulACLPolicySpec, resource: &str, description: String) -> Con
         deletion_policy: spec.deletion_policy,
         body: json!({
             "Name": name,
-            "Description": spec.description.unwrap_or(description),
+            "Description": description,
             "Rules": spec.rules,
             "Datacenters": spec.datacenters,
         }),
@@ -212,7 +212,7 @@ fn role(spec: ConsulACLRoleSpec, resource: &str, description: String) -> Content
         deletion_policy: spec.deletion_policy,
         body: json!({
             "Name": name,
-            "Description": spec.description.unwrap_or(description),
+            "Description": description,
             "Policies": links(&spec.policies),
             "ServiceIdentities": services(&spec.service_identities),
             "NodeIdentities": nodes(&spec.node_identities),
@@ -225,22 +225,18 @@ fn role(spec: ConsulACLRoleSpec, resource: &str, description: String) -> Content
 fn token(spec: ConsulACLTokenSpec, resource: &str, description: String) -> Content {
     Content {
         cluster: spec.cluster,
-        name: String::new(),
-        key: String::new(),
         manual_changes: spec.manual_changes,
-        // A token cannot be adopted, because it is identified only by the accessor ID that the operator chose.
-        adopt: false,
         deletion_policy: spec.deletion_policy,
         body: json!({
-            "Description": spec.description.unwrap_or(description),
+            "Description": description,
             "Policies": links(&spec.policies),
             "Roles": links(&spec.roles),
             "ServiceIdentities": services(&spec.service_identities),
             "NodeIdentities": nodes(&spec.node_identities),
         }),
-        problem: None,
         secret_name: Some(spec.secret_name.unwrap_or_else(|| resource.to_owned())),
         expiration_ttl: spec.expiration_ttl,
+        ..Content::default()
     }
 }
 

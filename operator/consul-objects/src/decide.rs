@@ -4,8 +4,8 @@ use k8s_openapi::jiff::Timestamp;
 use kube_core::DynamicObject;
 use serde_json::Value;
 
-use super::content::{OWNER, default_description};
 use super::differences::differences;
+use super::mark::Mark;
 use super::requests::modify_index;
 use super::{Declared, ObjectKind, Verdict};
 use operator_api::crd::{ConsulCluster, DeletionPolicy, ManualChanges, Stage};
@@ -87,8 +87,14 @@ fn older_claim<'a>(declared: &Declared, claims: &'a [Claim]) -> Option<&'a Claim
     (oldest.age() < (declared.created, declared.resource.as_str())).then_some(oldest)
 }
 
-/// Decides what to do with the object that was found in Consul, if there is one.
-pub(super) fn decide(declared: &Declared, found: Option<&Value>, claims: &[Claim]) -> Decision {
+/// Decides what to do with the object that was found in Consul, if there is one. `is_inherited` says that a resource of the same
+/// name in a former namespace wrote the object.
+pub(super) fn decide(
+    declared: &Declared,
+    found: Option<&Value>,
+    is_inherited: bool,
+    claims: &[Claim],
+) -> Decision {
     let kind = declared.kind;
     let content = &declared.content;
     let status = &declared.status;
@@ -122,6 +128,9 @@ pub(super) fn decide(declared: &Declared, found: Option<&Value>, claims: &[Claim
         return write(Vec::new());
     };
 
+    if is_inherited {
+        return write(Vec::new());
+    }
     if !content.adopt && !is_own(declared, found, claims) {
         return Decision::Yield(Verdict::stalled(
             "AlreadyExists",
@@ -140,9 +149,14 @@ pub(super) fn decide(declared: &Declared, found: Option<&Value>, claims: &[Claim
         return Decision::Keep;
     }
 
-    let fields = differences(kind, &content.body, found);
-    if fields.is_empty() {
+    // A description that only lacks the owner mark is not a manual change.
+    let lacks_mark = found["Description"] == content.description;
+    let mut fields = differences(kind, &content.body, found);
+    fields.retain(|field| !(lacks_mark && field == "Description"));
+    if fields.is_empty() && !lacks_mark {
         Decision::Keep
+    } else if fields.is_empty() {
+        write(Vec::new())
     } else if only_reports {
         let more = fields.len().saturating_sub(10);
         let shown: Vec<_> = fields.into_iter().take(10).collect();
@@ -177,17 +191,9 @@ fn is_own(declared: &Declared, found: &Value, claims: &[Claim]) -> bool {
     }
 }
 
-/// Namespace and name of the resource that a config entry names as its owner.
-fn marked_owner(found: &Value) -> Option<&str> {
-    found.get("Meta")?.get(OWNER)?.as_str()
-}
-
-/// Whether the object names this resource: in `Meta`, or in the default description.
+/// Whether the object names this resource.
 fn has_mark(declared: &Declared, found: &Value) -> bool {
-    let own = declared.owner();
-    let description = default_description(declared.kind, &own);
-    marked_owner(found) == Some(own.as_str())
-        || found.get("Description").and_then(Value::as_str) == Some(description.as_str())
+    Mark::of(declared.kind, found).is_some_and(|mark| mark.names(declared))
 }
 
 /// Whether the object may be deleted with this resource.
@@ -195,10 +201,12 @@ pub(super) fn owns(declared: &Declared, found: &Value, claims: &[Claim]) -> bool
     if older_claim(declared, claims).is_some() {
         return false;
     }
-    if let Some(owner) = marked_owner(found) {
+    if declared.kind == ObjectKind::ConfigEntry
+        && let Some(mark) = Mark::of(declared.kind, found)
+    {
         // Prefer the object's owner mark to the status. The mark also reflects a write that the status missed, and a takeover by
         // another resource.
-        return owner == declared.owner();
+        return mark.names(declared);
     }
     let mut others = claims.iter().filter(|claim| claim.is_for(declared));
     declared.status.applied_generation.is_some()

@@ -112,11 +112,6 @@ impl Declared {
         self.status.applied_generation == Some(self.generation)
     }
 
-    /// Namespace and name of the resource, as its object in Consul names them.
-    pub(super) fn owner(&self) -> String {
-        format!("{}/{}", self.namespace, self.resource)
-    }
-
     /// The name of the object in messages, such as `ACL policy "web"`.
     pub fn title(&self) -> String {
         let Content { key, name, .. } = &self.content;

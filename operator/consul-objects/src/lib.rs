@@ -7,6 +7,7 @@
 //! - `requests`: how the object is read, written and deleted
 //! - `differences`: in which fields the object in Consul differs
 //! - `decide`: whether to write it, and who owns it
+//! - `mark`, `takeover`: how an object names its resource, and when a resource of that name takes it over
 //! - `token`: renewal of tokens, and their Secrets
 //! - `auth_method`, `issuer`: logins of pods, and the keys that verify them
 //! - `failure`, `verdict`: the resource's conditions
@@ -18,8 +19,10 @@ mod declared;
 mod differences;
 mod failure;
 mod issuer;
+mod mark;
 mod plan;
 mod requests;
+mod takeover;
 mod token;
 mod verdict;
 
@@ -32,6 +35,7 @@ pub use issuer::Issuer;
 pub use operator_api::agent::api::Request;
 pub use plan::{Checked, Observed, Plan, Step, check, confirm, plan};
 pub use requests::{answer_to_read, answer_to_write};
+pub use takeover::has_owner;
 pub use token::{SecretWrite, TOKEN_RECORD};
 pub use verdict::{Verdict, conditions, requeue_delay, stalled_reason};
 

@@ -13,6 +13,7 @@ use serde_json::Value;
 use super::decide::{
     Decision, decide, handover, is_to_delete, owns, ready_cluster, unconfirmed_deletion,
 };
+use super::takeover;
 use super::token::{self, SecretWrite};
 use super::{Claim, Declared, Failure, ObjectKind, Request, SIGNING_KEYS, Verdict, remains};
 use operator_api::crd::{ConsulCluster, ConsulObjectStatus, DeletionPolicy};
@@ -30,6 +31,8 @@ pub struct Observed {
     pub missing_target: Option<Verdict>,
     /// The claims of all resources of this kind in the namespace.
     pub claims: Arc<Vec<Claim>>,
+    /// The tokens that [have an owner](super::has_owner), if the resource [needs](Declared::needs_tokens) them.
+    pub tokens: Arc<Vec<Value>>,
 }
 
 /// The plan of one reconcile. The finalizer is updated first, and then the step is carried out.
@@ -134,6 +137,9 @@ pub fn plan(
 
     let mut declared = declared.clone();
     let mut found = token::recover(&mut declared, observed.object.as_ref());
+    if found.is_none() {
+        found = takeover::inherit_token(&mut declared, cluster, &observed.tokens);
+    }
     let mut previous_token = observed.previous_token.as_ref();
     let mut status = declared.status.clone();
     if found.is_some_and(|token| token::is_due(&declared, token, now)) {
@@ -143,15 +149,17 @@ pub fn plan(
         status.applied_generation = None;
     }
 
-    let reverted = match decide(&declared, found, &observed.claims) {
+    let is_inherited = found
+        .is_some_and(|found| takeover::is_inherited(&declared, cluster, found, &observed.tokens));
+    let reverted = match decide(&declared, found, is_inherited, &observed.claims) {
         Decision::Keep => return record(&declared, cluster, observed, status),
         Decision::Report(verdict) => return Plan::new(&declared, Step::Report(verdict)),
         Decision::Yield(verdict) => return give_up_object(status, verdict),
         Decision::Write { reverted } => reverted,
     };
 
-    // Record a creation in the status first. Unlike a config entry, which has an owner mark, an ACL object is only identified by
-    // this record.
+    // Record a creation in the status first. This record holds a token's accessor ID, and says that an ACL object may have to be
+    // deleted with its resource.
     let is_announced = status.applied_generation == Some(0);
     if found.is_none() && !is_announced && declared.kind != ObjectKind::ConfigEntry {
         status.applied_generation = Some(0);

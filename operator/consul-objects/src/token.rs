@@ -57,11 +57,15 @@ pub(super) fn is_due(declared: &Declared, token: &Value, now: Timestamp) -> bool
 
 /// When a token is replaced: when a third of its time is left. None if it does not expire.
 pub(super) fn renewal_time(token: &Value) -> Option<Timestamp> {
-    let time = |name: &str| token.get(name)?.as_str()?.parse::<Timestamp>().ok();
-    let created = time("CreateTime")?;
-    let ends = time("ExpirationTime")?;
+    let created = time_of(token, "CreateTime")?;
+    let ends = time_of(token, "ExpirationTime")?;
     let valid_seconds = ends.as_second().saturating_sub(created.as_second());
     Timestamp::from_second(ends.as_second() - valid_seconds / 3).ok()
+}
+
+/// The time in a field of a token.
+pub(super) fn time_of(token: &Value, field: &str) -> Option<Timestamp> {
+    token[field].as_str()?.parse().ok()
 }
 
 /// The verdict if a Secret with the desired name exists but has another owner. The resource does not stall immediately, because

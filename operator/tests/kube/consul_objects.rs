@@ -1,6 +1,8 @@
 //! The custom resources for config entries and ACL objects, against the in-memory Kubernetes. Its agents store these objects as
 //! real agents do.
 
+mod takeover;
+
 use std::sync::{Arc, Mutex};
 
 use http::Method;

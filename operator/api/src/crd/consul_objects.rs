@@ -162,7 +162,7 @@ pub struct ConsulACLPolicySpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 128), regex(pattern = r"^[A-Za-z0-9/_-]+$"))]
     pub name: Option<String>,
-    /// Description of the policy. Default: the name of this resource and its namespace.
+    /// Description of the policy. The operator appends the namespace and name of this resource.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1024))]
     pub description: Option<String>,
@@ -257,7 +257,7 @@ pub struct ConsulACLRoleSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 256), regex(pattern = r"^[A-Za-z0-9_-]+$"))]
     pub name: Option<String>,
-    /// Description of the role. Default: the name of this resource and its namespace.
+    /// Description of the role. The operator appends the namespace and name of this resource.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1024))]
     pub description: Option<String>,
@@ -340,7 +340,7 @@ pub struct ConsulACLTokenSpec {
         regex(pattern = r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$")
     )]
     pub secret_name: Option<String>,
-    /// Description of the token. Default: the name of this resource and its namespace.
+    /// Description of the token. The operator appends the namespace and name of this resource.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1024))]
     pub description: Option<String>,

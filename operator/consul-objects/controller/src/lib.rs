@@ -48,6 +48,7 @@ pub struct Worker {
     clusters: Recent<Option<ConsulCluster>>,
     connections: Recent<Connection>,
     claims: Recent<Vec<Claim>>,
+    tokens: Recent<Vec<Value>>,
 }
 
 /// Runs the controllers until `shutdown` completes. Watches `namespace`, or all namespaces if it is `None`.
@@ -103,6 +104,7 @@ impl Worker {
             clusters: Recent::default(),
             connections: Recent::default(),
             claims: Recent::default(),
+            tokens: Recent::default(),
         }
     }
 

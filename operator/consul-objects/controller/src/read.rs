@@ -11,8 +11,9 @@ use serde_json::Value;
 use super::Worker;
 use super::consul::Consul;
 use super::reconcile::Interruption;
+use operator_api::agent::api::acl;
 use operator_api::crd::{ConsulCluster, condition};
-use operator_consul_objects::{Claim, Declared, Issuer, ObjectKind, Observed};
+use operator_consul_objects::{Claim, Declared, Issuer, ObjectKind, Observed, has_owner};
 use operator_kube::agents::Connection;
 use operator_kube::{Error, find_server};
 use operator_runtime::removal;
@@ -50,6 +51,7 @@ impl Worker {
     pub(super) async fn read(
         &self,
         declared: &Declared,
+        cluster: &ConsulCluster,
         consul: &Consul<'_>,
         now: Timestamp,
     ) -> Result<Observed, Interruption> {
@@ -72,6 +74,9 @@ impl Worker {
             return Ok(observed);
         }
 
+        if declared.needs_tokens(cluster, observed.object.as_ref()) {
+            observed.tokens = self.tokens(declared, consul, now).await?;
+        }
         if let Some(name) = &declared.content.secret_name {
             let secrets: Api<Secret> = Api::namespaced(self.shared.client.clone(), namespace);
             observed.secret = secrets.get_opt(name).await?;
@@ -135,6 +140,26 @@ impl Worker {
             ))),
             other => Ok(other?),
         }
+    }
+
+    /// The tokens of resources and operators. Resources that are reconciled in the same second share one request.
+    async fn tokens(
+        &self,
+        declared: &Declared,
+        consul: &Consul<'_>,
+        now: Timestamp,
+    ) -> Result<Arc<Vec<Value>>, Interruption> {
+        let namespace = &declared.namespace;
+        let cluster = &declared.content.cluster;
+        self.tokens.expire(namespace, cluster, now);
+        if let Some(tokens) = self.tokens.get(namespace, cluster, now) {
+            return Ok(tokens);
+        }
+
+        let listed = consul.get(acl::list(acl::Kind::Token)).await?;
+        let mut tokens: Vec<Value> = serde_json::from_value(listed.unwrap_or_default())?;
+        tokens.retain(has_owner);
+        Ok(self.tokens.insert(namespace, cluster, now, tokens))
     }
 
     /// The claims of all resources of one kind in a namespace.

@@ -87,7 +87,7 @@ async fn converge(
         declared.trust(&worker.issuer().await?);
     }
     let consul = Consul::connect(worker, &declared, cluster).await?;
-    let mut observed = worker.read(&declared, &consul, now).await?;
+    let mut observed = worker.read(&declared, cluster, &consul, now).await?;
 
     let unused_id = OsRandom.uuid().to_string();
     let mut plan = plan(&declared, cluster, &observed, &unused_id, now);
