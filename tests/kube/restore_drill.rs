@@ -1,4 +1,6 @@
-//! A restore drill: the volumes of a running cluster are copied into other namespaces.
+//! Restore drills: the volumes of a running cluster are copied into other namespaces, and a lost namespace is rebuilt.
+
+mod lost_namespace;
 
 use std::process::Command;
 
