@@ -65,7 +65,7 @@ impl Target {
     }
 
     /// Builds an error for this agent, with `is_forbidden` and `is_internal` unset.
-    fn error(&self, reason: impl ToString) -> AgentError {
+    pub(crate) fn error(&self, reason: impl ToString) -> AgentError {
         AgentError {
             node: self.node.clone(),
             reason: reason.to_string(),
@@ -143,7 +143,7 @@ impl AgentCredentials {
 }
 
 /// An agent rejected a request or did not respond.
-#[derive(Debug, thiserror::Error)]
+#[derive(Debug, Clone, thiserror::Error)]
 #[error("{node}: {reason}")]
 pub struct AgentError {
     /// Node name.

@@ -6,7 +6,7 @@ use agent_client::api::{Request, acl};
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use serde_json::Value;
 
-use super::agents::{AgentCredentials, Agents, Target};
+use super::agents::{AgentCredentials, AgentError, Agents, Target};
 use super::targets::{ready_servers, recorded_leader};
 use super::{Error, Shared, names, pod_status};
 use operator_api::crd::{ConsulCluster, Stage, condition};
@@ -104,7 +104,8 @@ pub async fn are_former_tokens_revoked(
         return Ok(false);
     };
     let removals = foreign_token_removals(&shared.agents, leader, cluster, &secrets).await;
-    if !removals.is_ok_and(|removals| removals.is_empty()) {
+    let is_clean = removals.is_ok_and(|removals| !foreign_tokens::are_left(&removals));
+    if !is_clean {
         return Ok(false);
     }
 
@@ -124,15 +125,15 @@ pub async fn foreign_token_removals(
     leader: &Target,
     cluster: &ConsulCluster,
     secrets: &ClusterSecrets,
-) -> Result<Vec<TokenOp>, Error> {
+) -> Result<Vec<TokenOp>, AgentError> {
     if agents.knows_token(leader, &secrets.tokens.agent).await {
         return Ok(Vec::new());
     }
 
     let management = Some(secrets.tokens.management.as_str());
-    let read = async |request: Request<Value>| -> Result<Value, Error> {
+    let read = async |request: Request<Value>| {
         let response = Box::pin(agents.call(leader, request, management)).await?;
-        Ok(serde_json::from_str(&response)?)
+        serde_json::from_str::<Value>(&response).map_err(|error| leader.error(error))
     };
     let listing = AclListing {
         tokens: read(acl::list(acl::Kind::Token)).await?,

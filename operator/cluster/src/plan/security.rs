@@ -9,7 +9,7 @@ use crate::snapshot::TokenState;
 use operator_api::crd::Stage;
 use operator_apply::{Call, Stop, Write};
 use operator_plan::plan::{Scope, Task as Upkeep};
-use operator_plan::security::foreign_tokens::FOREIGN_TOKEN;
+use operator_plan::security::foreign_tokens::{FOREIGN_TOKEN, are_left};
 use operator_plan::security::token_rotation::{
     MANAGEMENT_POLICY, TokenOp, after_rotation, description,
 };
@@ -125,22 +125,29 @@ pub(super) fn token_repairs(context: &Context<'_>) -> Vec<TokenOp> {
     Vec::new()
 }
 
-/// The task that removes the tokens of another cluster's operator. `None` if there are none.
+/// The task that removes the tokens of another cluster's operator. `None` if there is nothing to do.
 pub(super) fn remove_foreign_tokens(context: &Context<'_>) -> Option<Task> {
-    let writes = match context.snapshot.details.foreign_tokens.as_ref()? {
-        Ok(removals) if removals.is_empty() => return None,
-        Ok(removals) => {
-            let writes = removals.iter().map(|op| change_token(context, op));
-            writes
-                .collect::<Result<Vec<_>, _>>()
-                .map(|all| all.into_iter().flatten().collect())
-        }
-        Err(error) => Err(Error::NotYet(error.clone())),
+    let removals = match &context.snapshot.details.foreign_tokens {
+        Some(Ok(removals)) if !removals.is_empty() => removals,
+        _ => return None,
     };
+    let writes: Result<Vec<_>, _> = removals
+        .iter()
+        .map(|op| change_token(context, op))
+        .collect();
+    let writes = writes.map(|all| all.into_iter().flatten().collect());
     Some(Task::attempt(Purpose::Revocation, writes))
 }
 
 pub(super) fn change_token(context: &Context<'_>, op: &TokenOp) -> Result<Vec<Write>, Error> {
+    let describe = |accessor: &str, description: String| {
+        let token = NewToken {
+            description,
+            policies: vec![Link::Name(MANAGEMENT_POLICY.to_owned())],
+            ..NewToken::default()
+        };
+        acl::update(acl::Kind::Token, accessor, &token)
+    };
     let request = match op {
         TokenOp::Create(secret) => {
             acl::create(acl::Kind::Token, &management_token(context, secret))
@@ -152,14 +159,8 @@ pub(super) fn change_token(context: &Context<'_>, op: &TokenOp) -> Result<Vec<Wr
             };
             acl::update(acl::Kind::Token, accessor, &without_policies)
         }
-        TokenOp::MarkForeign(accessor) => {
-            let marked = NewToken {
-                description: FOREIGN_TOKEN.to_owned(),
-                policies: vec![Link::Name(MANAGEMENT_POLICY.to_owned())],
-                ..NewToken::default()
-            };
-            acl::update(acl::Kind::Token, accessor, &marked)
-        }
+        TokenOp::MarkForeign(accessor) => describe(accessor, FOREIGN_TOKEN.to_owned()),
+        TokenOp::MarkOwn(accessor) => describe(accessor, description(context.cluster)),
         TokenOp::Delete(accessor) => acl::delete(acl::Kind::Token, accessor),
     };
     Ok(vec![context.call_leader(request)?])
@@ -211,14 +212,14 @@ fn create_tokens(context: &Context<'_>, own: &ClusterSecrets, purpose: &Purpose)
     let states = answers.map(|answers| answers.tokens).unwrap_or_default();
     let secrets = [&own.tokens.agent, &own.tokens.dns];
     for ((policy, secret), state) in POLICIES.into_iter().zip(secrets).zip(states) {
-        // The agents' token comes last, because its absence shows that foreign tokens may be left.
-        if *secret == own.tokens.agent && remove_foreign_tokens(context).is_some() {
-            continue;
-        }
-        tasks.push(Task::attempt(
-            purpose.clone(),
-            create_token(context, policy, secret, state),
-        ));
+        // The agents' token waits for the removal of foreign tokens, because its absence shows that some may be left.
+        let is_for_agents = *secret == own.tokens.agent;
+        let writes = match &context.snapshot.details.foreign_tokens {
+            Some(Ok(removals)) if is_for_agents && are_left(removals) => continue,
+            Some(Err(error)) if is_for_agents => Err(error.clone().into()),
+            _ => create_token(context, policy, secret, state),
+        };
+        tasks.push(Task::attempt(purpose.clone(), writes));
     }
     tasks
 }

@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use super::Reader;
 use super::node_agents::{node_agent_name, node_agent_targets};
-use crate::agents::Target;
+use crate::agents::{AgentError, Target};
 use crate::names;
 use crate::snapshot::{DaemonAnswers, SecurityAnswers, Snapshot, TokenState};
 use operator_api::crd::Stage;
@@ -78,13 +78,13 @@ impl Reader<'_> {
         snapshot: &Snapshot,
         leader: Option<&Target>,
         answers: Option<&SecurityAnswers>,
-    ) -> Option<Result<Vec<TokenOp>, String>> {
+    ) -> Option<Result<Vec<TokenOp>, AgentError>> {
         if answers.is_some_and(|answers| answers.tokens[0] == TokenState::Known) {
             return None;
         }
         let secrets = snapshot.secrets.own.as_ref()?;
         let removals = foreign_token_removals(self.agents, leader?, &snapshot.cluster, secrets);
-        Some(removals.await.map_err(|error| error.to_string()))
+        Some(removals.await)
     }
 
     async fn token_state(

@@ -225,7 +225,7 @@ impl Results {
             Purpose::NodeAgents => self.await_agents(input.intent, error.to_string()),
             Purpose::Revocation => {
                 self.failures.push(LogLine::Warning(format!(
-                    "cannot revoke the tokens that a restore may have brought back: {error}"
+                    "cannot change an ACL token: {error}"
                 )));
             }
             Purpose::Reconnect | Purpose::BestEffort => {

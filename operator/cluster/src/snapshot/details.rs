@@ -8,7 +8,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::core::Status;
 use serde_json::Value;
 
-use crate::agents::Target;
+use crate::agents::{AgentError, Target};
 use crate::objects::Kind;
 use operator_api::crd::ConsulRestore;
 use operator_kube::requests::Refused;
@@ -38,7 +38,7 @@ pub(crate) struct Details {
     /// The current and former management tokens that exist.
     pub management_tokens: Option<Vec<KnownToken>>,
     /// The changes that remove the tokens of another cluster's operator, or why they are unknown.
-    pub foreign_tokens: Option<Result<Vec<TokenOp>, String>>,
+    pub foreign_tokens: Option<Result<Vec<TokenOp>, AgentError>>,
     /// The node agents that have not loaded their current files, or why that is unknown.
     pub outdated_node_agents: Option<Result<OutdatedAgents, String>>,
     /// The names of the failed node agents that no longer have a pod. `None` if that is unknown.

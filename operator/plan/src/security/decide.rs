@@ -81,9 +81,8 @@ impl fmt::Display for Action {
             Action::CreateTokens => f.write_str("creating the ACL tokens for agents and DNS"),
             Action::Token(op) => f.write_str(match op {
                 TokenOp::Create(_) => "creating a management token",
-                TokenOp::Revoke(_) | TokenOp::MarkForeign(_) => {
-                    "revoking a former management token"
-                }
+                TokenOp::Revoke(_) => "revoking a former management token",
+                TokenOp::MarkForeign(_) | TokenOp::MarkOwn(_) => "describing a management token",
                 TokenOp::Delete(_) => "deleting a former management token",
             }),
             Action::Publish(_) => {

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::security::foreign_tokens::{AclListing, FOREIGN_TOKEN, removals};
-use crate::security::token_rotation::{MANAGEMENT_POLICY, TokenOp};
+use crate::security::token_rotation::{MANAGEMENT_POLICY, TokenOp, description};
 
 /// A token's name in these tests, its description and its policy. The name is both its accessor ID and its secret ID.
 type Token<'a> = (&'a str, &'a str, &'a str);
@@ -64,7 +64,12 @@ fn assert_left(spec: &str, primary: &str, tokens: &[&[Token<'_>]], left: &[&[Tok
         {"Name": "own-sync", "Description": OWN_SYNC, "Datacenters": ["dc1"]},
         {"Name": "west-sync", "Description": WEST_SYNC, "Datacenters": ["west"]},
     ]);
-    let render = |(index, (name, description, policy)): (usize, Token<'_>)| json!({"AccessorID": name, "SecretID": name, "Description": description, "Policies": [{"Name": policy}], "CreateIndex": index});
+    let render = |(second, (name, description, policy)): (usize, Token<'_>)| {
+        json!({
+            "AccessorID": name, "SecretID": name, "Description": description, "Policies": [{"Name": policy}],
+            "CreateTime": format!("2026-11-23T12:00:{second:02}Z"),
+        })
+    };
 
     for changes_before_crash in [1, 2, usize::MAX] {
         let mut stored: Vec<Value> = tokens
@@ -90,10 +95,21 @@ fn assert_left(spec: &str, primary: &str, tokens: &[&[Token<'_>]], left: &[&[Tok
                         let token = stored.iter_mut().find(|token| token["AccessorID"] == id);
                         token.unwrap()["Description"] = json!(FOREIGN_TOKEN);
                     }
+                    TokenOp::MarkOwn(id) => {
+                        assert_eq!(id, "own");
+                        let token = stored.iter_mut().find(|token| token["AccessorID"] == id);
+                        token.unwrap()["Description"] = json!(description(&cluster));
+                    }
                     TokenOp::Create(_) | TokenOp::Revoke(_) => panic!("not a removal"),
                 }
             }
         }
+        let is_unmarked =
+            |token: &Value| token["SecretID"] == "own" && token["Description"] == INITIAL;
+        let is_idle =
+            !primary.is_empty() || stored.iter().any(|token| token["SecretID"] == "own-agent");
+        assert_eq!(stored.iter().any(is_unmarked), is_idle);
+
         let found: BTreeSet<_> = stored
             .iter()
             .map(|token| token["AccessorID"].as_str().unwrap())
@@ -111,6 +127,7 @@ fn only_the_tokens_of_another_operator_are_removed() {
     assert_left("{}", "", &[&OTHERS, &SOURCE, &OWN], &[&OTHERS, &OWN]);
     assert_left("{}", "", &[&OTHERS, &OWN], &[&OTHERS, &OWN]);
 
+    // The source has copied Consul's data after its own bootstrap, or a person has cloned its management token.
     let clone = [("clone", INITIAL, MANAGEMENT_POLICY)];
     assert_left("{}", "", &[&SOURCE, &clone, &OWN], &[&clone, &OWN]);
 
@@ -132,6 +149,8 @@ fn management_token_is_identified_in_every_history_of_the_source() {
         // During and after a rotation.
         &[management, operator, agent, rotated, second],
         &[agent, rotated, second],
+        // A marked management token needs no order, which `agent migrate` does not keep.
+        &[operator, dns, rotated, agent],
         // The source was itself restored, and has kept the tokens of its own source.
         &[management, operator, agent, recreated, second],
     ] {
