@@ -3,6 +3,7 @@
 
 mod encryption;
 mod restore_retries;
+mod foreign_tokens;
 mod restore_tests;
 mod restores;
 

@@ -82,6 +82,7 @@ impl fmt::Display for Action {
             Action::Token(op) => f.write_str(match op {
                 TokenOp::Create(_) => "creating a management token",
                 TokenOp::Revoke(_) => "revoking a former management token",
+                TokenOp::MarkForeign(_) | TokenOp::MarkOwn(_) => "describing a management token",
                 TokenOp::Delete(_) => "deleting a former management token",
             }),
             Action::Publish(_) => {
