@@ -35,7 +35,7 @@ rules:
     verbs: [get, list, watch]
   - apiGroups: [consulcluster.dev]
     resources: [consulrestores]
-    verbs: [get, list, watch, create]
+    verbs: [get, list, watch, create, delete]
   - apiGroups: [consulcluster.dev]
     resources:
       - consulsnapshots/status

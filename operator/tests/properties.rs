@@ -600,6 +600,7 @@ fn observed() -> impl Strategy<Value = Observed> {
             unsupported_object: None,
             safety_snapshot: None,
             clients_refused: false,
+            owes_restore: false,
             federation: operator::observe::Federation::default(),
             addresses: operator::observe::Addresses::default(),
             bootstrap,

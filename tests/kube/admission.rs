@@ -252,6 +252,32 @@ fn changes_of_immutable_fields_are_rejected() {
     );
 }
 
+#[test]
+fn the_source_of_the_first_restore_changes_only_until_it_has_completed() {
+    let env = env_without_operator();
+    let path = Resource::CLUSTERS.one(&env.namespace, "c");
+    let change = |from: Value| {
+        let patch = json!({"spec": {"restoreFrom": from}});
+        env.kube.patch(&path, &patch).is_ok()
+    };
+    let reach = |phase: &str| {
+        let status = json!({"status": {"restored": {"phase": phase}}});
+        let written = env.kube.patch(&format!("{path}/status"), &status);
+        written.expect("a status");
+    };
+    let from = |name: &str| json!({"snapshot": name});
+
+    env.apply("c", json!({"restoreFrom": from("a")}));
+    assert!(change(from("b")) && change(Value::Null));
+    assert!(!change(from("a")), "the cluster may have data");
+    reach("Pending");
+    assert!(change(from("a")) && change(from("b")));
+    reach("Completed");
+    assert!(!change(from("a")));
+    assert!(change(from("b")) && change(Value::Null));
+    assert!(!change(from("b")));
+}
+
 /// `kubectl scale` is subject to the same validation.
 #[test]
 fn the_scale_subresource_rejects_an_even_number_of_servers() {

@@ -16,7 +16,7 @@
   verbs: [get, list, watch]
 - apiGroups: [consulcluster.dev]
   resources: [consulrestores]
-  verbs: [get, list, watch, create]
+  verbs: [get, list, watch, create, delete]
 - apiGroups: [consulcluster.dev]
   resources:
     - consulsnapshots/status

@@ -87,6 +87,13 @@ pub const SERVER_COUNTS: [i32; 4] = [1, 3, 5, 7];
 /// Default of `spec.domain`, as in Consul.
 pub const DEFAULT_DOMAIN: &str = "consul";
 
+/// `spec.restoreFrom` may be removed at any time, and changed until the restore has ended. It may only be added while the status
+/// shows a pending restore.
+const RESTORE_CHANGE_RULE: &str = "!has(self.spec.restoreFrom) \
+    || (has(oldSelf.spec.restoreFrom) && self.spec.restoreFrom == oldSelf.spec.restoreFrom) \
+    || (has(oldSelf.status) && has(oldSelf.status.restored) \
+    ? oldSelf.status.restored.phase in ['Pending', 'Running'] : has(oldSelf.spec.restoreFrom))";
+
 /// Prefixes of the flags that the operator sets. `extraArgs` must not contain them, with one dash
 /// or two.
 pub const OPERATOR_FLAGS: [&str; 17] = [
@@ -174,7 +181,8 @@ const SHARED_KEYS: [(&str, &str); 2] = [
     printcolumn(name = "Reason", type_ = "string", json_path = ".status.reason", description = "Why the cluster is not ready"),
     validation = Rule::new("size(self.metadata.name) <= 40").message("metadata.name must have at most 40 characters, because pod and Service names contain it"),
     // Only checked for new resources, so that the status of an existing one can still be written.
-    validation = Rule::new("has(self.status) || self.metadata.name.matches('^[a-z][-a-z0-9]*$')").message("metadata.name must start with a letter and have no dots, because it is the name of a Service")
+    validation = Rule::new("has(self.status) || self.metadata.name.matches('^[a-z][-a-z0-9]*$')").message("metadata.name must start with a letter and have no dots, because it is the name of a Service"),
+    validation = Rule::new(RESTORE_CHANGE_RULE).message("spec.restoreFrom can only be set or changed while the cluster waits for its first restore: create a ConsulRestore to replace the data of this cluster")
 )]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[x_kube(
@@ -186,7 +194,6 @@ const SHARED_KEYS: [(&str, &str); 2] = [
     // be able to revert to their actual size, and only the operator knows that size.
     validation = Rule::new("(has(self.storage) && has(self.storage.storageClassName) ? self.storage.storageClassName : '') == (has(oldSelf.storage) && has(oldSelf.storage.storageClassName) ? oldSelf.storage.storageClassName : '')").message("storage.storageClassName cannot change"),
     validation = Rule::new("has(self.nodePrefix) == has(oldSelf.nodePrefix) && (!has(self.nodePrefix) || self.nodePrefix == oldSelf.nodePrefix)").message("nodePrefix cannot change"),
-    validation = Rule::new("!has(self.restoreFrom) || (has(oldSelf.restoreFrom) && self.restoreFrom == oldSelf.restoreFrom)").message("restoreFrom is only used when the cluster is created: it can be removed, but not set or changed"),
     validation = Rule::new("!has(oldSelf.gossip) || !oldSelf.gossip.enabled || (has(self.gossip) && self.gossip.enabled)").message("gossip encryption cannot be disabled again"),
     validation = Rule::new("!has(self.tls) || (self.tls.mode == 'Secret') == has(self.tls.secretRef)").message("tls.secretRef is required with mode: Secret, and not allowed otherwise"),
     validation = Rule::new("!has(self.tls) || self.tls.mode != 'Secret' || has(self.tls.clientSecretRef) || (self.clients == 0 && !(has(self.clientDaemonSet) && self.clientDaemonSet))").message("tls.clientSecretRef is needed if there are client agents"),
@@ -486,9 +493,9 @@ pub struct ConsulClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub acl: Option<Acl>,
 
-    /// Snapshot that a new cluster starts with. It is restored once, after the bootstrap and before
-    /// the cluster becomes `Ready`. It is ignored if the servers already have data. The field can
-    /// be removed later, but not set or changed.
+    /// Snapshot that a new cluster starts with. Until it is restored, the cluster is not `Ready`, its
+    /// Services have no endpoints, and the field can be corrected. It is ignored if the servers
+    /// already have data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore_from: Option<RestoreSource>,
 

@@ -31,6 +31,7 @@ use check::Checks;
 use desired::Wanted;
 use external_access::Balancers;
 use operator_api::crd::{ConsulCluster, ConsulClusterSpec, ConsulClusterStatus, Copied, condition};
+use operator_backup::initial_restore::Debt;
 use operator_kube::requests::last_told;
 use operator_plan::observe::{
     Addresses, Agent, Answers, BootstrapState, Crash, DeletedClaim, Observed, Process, RaftData,
@@ -79,6 +80,8 @@ pub(crate) struct Facts {
     pub(super) balancers: Balancers,
     /// The status of the copy of another cluster's data.
     pub(super) copied: Option<Copied>,
+    /// Whether the cluster owes the restore of `spec.restoreFrom`.
+    pub(super) debt: Debt,
     /// Node names of the agents that present an expired certificate.
     expired: Vec<String>,
 }
@@ -130,6 +133,7 @@ pub(crate) fn observe(snapshot: &Snapshot) -> Result<Observation, Error> {
         checks,
         balancers: Balancers::new(cluster, objects, &snapshot.services, &snapshot.addresses),
         copied,
+        debt: snapshot.debt(),
         expired: expired(snapshot),
     };
 
@@ -148,6 +152,7 @@ pub(crate) fn observe(snapshot: &Snapshot) -> Result<Observation, Error> {
         foreign_volumes,
         unsupported_object: release::unsupported_object(snapshot),
         clients_refused: false,
+        owes_restore: facts.debt.closes_cluster(),
         transfer_refused: false,
         resize_refused: false,
         addresses,

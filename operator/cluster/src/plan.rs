@@ -53,6 +53,7 @@ use context::Context;
 use draft::Draft;
 pub(crate) use intent::{Intent, Purpose, UpkeepNotes};
 pub(crate) use needs::Needs;
+use operator_backup::initial_restore::Decision as RestoreDecision;
 use operator_plan::plan::rollout::Rollouts;
 use operator_plan::plan::{ClusterState, Stall, Step, Upkeep};
 use operator_plan::security::Issuer;
@@ -88,14 +89,14 @@ pub(crate) fn plan(
     let context = &Context::new(snapshot, observation, &decision);
     let mut draft = Draft::new(&snapshot.objects);
 
+    let restore = initial_restore::decide(context);
     let objects = if decision.may_change {
-        wanted_objects(context, &mut draft)
+        wanted_objects(context, &mut draft, restore.as_ref())
     } else {
         Vec::new()
     };
     let step = step::task(context, &mut draft, keys);
     let (upkeep, notes) = upkeep::tasks(context, keys);
-    let (restore, restore_task) = initial_restore::plan(context).unzip();
     let (relabeled, relabel_tasks) = relabel::plan(context);
 
     let mut optional = Vec::new();
@@ -104,7 +105,7 @@ pub(crate) fn plan(
     }
     optional.extend(ca_bundle::tasks(context));
     optional.extend(relabel_tasks);
-    optional.extend(restore_task);
+    optional.extend(initial_restore::task(context, restore.as_ref()));
     optional.extend(placement::protect_only_server(context));
 
     let plan = Plan {
@@ -134,7 +135,11 @@ pub(crate) fn plan(
 
 /// The tasks that bring the objects in line with the spec and the rollouts. None of them stops or starts a server. Each group
 /// depends on the groups before it.
-fn wanted_objects(context: &Context<'_>, draft: &mut Draft) -> Vec<Vec<Task>> {
+fn wanted_objects(
+    context: &Context<'_>,
+    draft: &mut Draft,
+    restore: Option<&RestoreDecision>,
+) -> Vec<Vec<Task>> {
     vec![
         secrets::store_rebuilt(context),
         // Label resized pods while the StatefulSet controller has processed the latest spec, which later groups may change.
@@ -148,6 +153,7 @@ fn wanted_objects(context: &Context<'_>, draft: &mut Draft) -> Vec<Vec<Task>> {
         check_jobs::delete_unneeded(context),
         data_copy::stop_unwanted(context),
         placement::tasks(context),
+        initial_restore::mark(context, restore),
         claims::annotate(context),
         claims::unusable(context),
         node_agents::refused_pods(context),

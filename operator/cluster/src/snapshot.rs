@@ -7,13 +7,13 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::apps::v1::{DaemonSet, StatefulSet};
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Secret, Service};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 
 use super::agents::{Silence, Target};
 use super::node_agents::NodeAgents;
-use super::objects::replica_count;
+use super::objects::{Kind, replica_count};
 use super::observe::desired;
 use super::observe::desired::Wanted;
 use super::report::Recall;
@@ -26,6 +26,7 @@ pub(crate) use details::{
 use operator_api::crd::{
     ConsulCluster, ConsulClusterStatus, ConsulSnapshotSchedule, ConsulSnapshotStatus, Stage,
 };
+use operator_backup::initial_restore::Debt;
 use operator_kube::ownership::Owner;
 use operator_kube::requests::Refused;
 use operator_plan::observe::{Answers, Datacenter, Hibernation, Replication};
@@ -226,6 +227,12 @@ impl Snapshot {
         )
     }
 
+    /// Whether the cluster owes the restore of `spec.restoreFrom`.
+    pub(super) fn debt(&self) -> Debt {
+        let (_, holders) = self.objects.data_holders(&self.cluster);
+        Debt::of(&self.cluster, &holders)
+    }
+
     /// Whether the cluster takes part in a federation.
     pub(super) fn is_federated(&self) -> bool {
         federation::is_active(&self.cluster, self.secrets.own.as_ref())
@@ -318,6 +325,16 @@ impl KubeObjects {
         self.claims
             .iter()
             .find(|claim| name(&claim.metadata.name) == wanted)
+    }
+
+    /// The objects that exist for as long as the servers' data: the claims, or the pod of an ephemeral server.
+    pub(super) fn data_holders(&self, cluster: &ConsulCluster) -> (Kind, Vec<&ObjectMeta>) {
+        if cluster.spec.ephemeral {
+            let pods = self.server_pods(name(&cluster.metadata.name));
+            return (Kind::Pod, pods.map(|(_, pod)| &pod.metadata).collect());
+        }
+        let claims = self.claims.iter().map(|claim| &claim.metadata);
+        (Kind::PersistentVolumeClaim, claims.collect())
     }
 
     /// Record of the servers that `spec.hibernate` stopped.

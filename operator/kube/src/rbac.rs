@@ -49,11 +49,11 @@ pub fn rules() -> Vec<PolicyRule> {
         // Required for `blockOwnerDeletion` where the API server checks it, for example on
         // OpenShift.
         custom_rule(&["consulclusters/finalizers"], &["update"]),
-        // Snapshots. Schedules create snapshots and delete old ones, and `restoreFrom` creates a
-        // restore. Only the pods of the Jobs read the credentials of the storage.
+        // Snapshots. Schedules create snapshots and delete old ones, and `restoreFrom` creates and
+        // replaces a restore. Only the pods of the Jobs read the credentials of the storage.
         custom_rule(&["consulsnapshots"], &MANAGE),
         custom_rule(&["consulsnapshotschedules"], &READ),
-        custom_rule(&["consulrestores"], &with(&["create"])),
+        custom_rule(&["consulrestores"], &with(&["create", "delete"])),
         custom_rule(
             &[
                 "consulsnapshots/status",

@@ -70,6 +70,10 @@ pub struct Observed {
     /// Whether the objects of the clients cannot be applied. The planner then ignores the clients.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub clients_refused: bool,
+    /// Whether the cluster waits for the restore of `spec.restoreFrom`. Its clients start afterwards, because they serve
+    /// applications.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub owes_restore: bool,
     /// Whether the leader denies leadership transfer requests. The leader is then just stopped, which also transfers leadership.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub transfer_refused: bool,

@@ -90,6 +90,7 @@ impl Plan {
         let rollouts = rollout::advance(&ClusterState::new(desired, observed));
 
         let cannot_start_clients = observed.clients_refused
+            || (observed.owes_restore && observed.clients.is_empty())
             || (observed.rollout.lacks_client_template && rollouts.holds_spec());
         let step = if cannot_start_clients {
             let desired = Desired {

@@ -25,6 +25,7 @@ mod ephemeral;
 mod foreign_volumes;
 mod hibernation;
 mod image_check;
+mod initial_restore;
 mod lost_servers;
 mod node_agents;
 mod ordinary_days;

@@ -1,10 +1,13 @@
 //! The operator against a Kubernetes in memory, with random faults from a seed.
 
+mod restores;
+
 use operator::plan::Step;
 use serde_json::json;
 
 use crate::fake_kube::{CUTS, Cut, FakeKube, Reconciled, STALE_TURNS_MAX, TYPO, World};
 use crate::simulator::{self, Random, Runner, Simulator, Site};
+use restores::Restoring;
 
 /// Seeds of an ordinary run.
 const SEEDS: u64 = 12;
@@ -97,6 +100,8 @@ struct Run {
     races: Option<Random>,
     /// A separate generator for the site, and for claims that are deleted by mistake.
     mistakes: Option<Random>,
+    /// The restore of a cluster with `spec.restoreFrom`.
+    restoring: Option<Restoring>,
     /// Whether the agents' file may have been written without a check, because it was deleted or nothing was formed.
     is_unchecked: bool,
     /// Whether a manual scale-down is about to delete pods that the next reconcile still sees.
@@ -141,7 +146,13 @@ impl Simulator for Run {
             site.build(&mut platform.world());
             runner.note(&format!("{site:?}"));
         }
+        let restoring = if is_pinned {
+            None
+        } else {
+            Restoring::draw(seed, &platform)
+        };
         Run {
+            restoring,
             races,
             mistakes,
             is_unchecked: false,
@@ -157,6 +168,7 @@ impl Simulator for Run {
     }
 
     async fn play(&mut self) {
+        self.disturb_first_restore().await;
         for _ in 0..self.random.below(8) {
             for _ in 0..self.random.below(30) {
                 self.round().await;
@@ -165,6 +177,7 @@ impl Simulator for Run {
             self.hibernate_or_wake();
             self.race();
             self.delete_claims().await;
+            self.disturb_restore();
         }
         self.calm().await;
 
@@ -187,6 +200,9 @@ impl Run {
         let is_fresh =
             self.platform.world().sees_all() & !std::mem::take(&mut self.is_scaled_by_hand);
         let reconciled = self.runner.round_of(first).await;
+        if let Some(restoring) = &mut self.restoring {
+            restoring.model.turn().await;
+        }
         self.check_config();
         if is_fresh && self.is_ready(&reconciled) {
             self.check_reached();
@@ -496,7 +512,7 @@ impl Run {
 
     /// Does what the condition asks an administrator to do.
     fn person(&mut self) {
-        if self.save_claim() {
+        if self.save_claim() || self.remedy_restore() {
             return;
         }
         if let Some((field, value)) = self.remedy() {

@@ -44,6 +44,8 @@ pub mod condition {
     pub const OBJECTS_APPLIED: &str = "ObjectsApplied";
     /// Kubernetes enforces `spec.deletionProtection`. Absent without that field.
     pub const DELETION_PROTECTED: &str = "DeletionProtected";
+    /// The restore of `spec.restoreFrom` has not completed, so applications cannot reach the cluster. Absent otherwise.
+    pub const RESTORE_OWED: &str = "RestoreOwed";
     /// Reason of [`AVAILABLE`] and [`READY`] while the agents are stopped by `spec.hibernate`.
     pub const HIBERNATED: &str = "Hibernated";
     /// For resources that manage an object in Consul: the object matches the spec.
@@ -514,8 +516,7 @@ pub struct LastBackup {
     pub size_bytes: i64,
 }
 
-/// Progress of `spec.restoreFrom`. The phases `Completed` and `Failed` are final: the restore is
-/// never repeated.
+/// Progress of `spec.restoreFrom`. A failed attempt is repeated. The phase `Completed` is final.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Restored {

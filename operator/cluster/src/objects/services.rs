@@ -15,13 +15,26 @@ pub(super) const DNS_PORT: u16 = 8600;
 /// How long a client without new connections stays with its server. This is the maximum that Kubernetes allows.
 const AFFINITY_SECONDS: i32 = 86_400;
 
-/// All Services, except for those of `spec.externalAccess`.
-pub(crate) fn services(cluster: &ConsulCluster) -> Vec<Service> {
-    let mut all = vec![headless(cluster), api_service(cluster)];
+/// A role that no pod has. A Service that selects it keeps its address and its load balancer, but has no endpoints.
+const NO_ROLE: &str = "none-until-restored";
+
+/// All Services, except for those of `spec.externalAccess`. While the cluster owes a restore, only the headless Service has
+/// endpoints: the servers and the restore's Job need it.
+pub(crate) fn services(cluster: &ConsulCluster, owes_restore: bool) -> Vec<Service> {
+    let mut all = vec![api_service(cluster)];
     all.extend(cluster.spec.dns_service().map(|spec| dns(cluster, spec)));
     if cluster.spec.client_daemon_set {
         all.push(node_service(cluster));
     }
+
+    if owes_restore {
+        for service in &mut all {
+            let spec = service.spec.get_or_insert_default();
+            let selector = spec.selector.get_or_insert_default();
+            selector.insert(names::ROLE.to_owned(), NO_ROLE.to_owned());
+        }
+    }
+    all.insert(0, headless(cluster));
     all
 }
 

@@ -62,7 +62,7 @@ fn all(cluster: &ConsulCluster) -> Vec<Value> {
         servers(cluster, image, 3, None).to_json(),
     ];
     all.extend(account(cluster).iter().map(Object::to_json));
-    all.extend(services(cluster).iter().map(Object::to_json));
+    all.extend(services(cluster, false).iter().map(Object::to_json));
     all.extend(policies(cluster, 1).iter().map(|policy| policy.to_json()));
     if let Ok(replicas @ 1..) = cluster.spec.clients.try_into() {
         all.push(client_set(cluster, image, replicas, None).to_json());

@@ -4,6 +4,8 @@
 //! another owner, the operator stops, whichever version the agents have. If the file names another owner, the agent itself
 //! refuses to start. The file covers the cases in which the StatefulSet was restored too, or a claim lost its annotations.
 
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use kube::ResourceExt as _;
 use serde_json::json;
 use uuid::Uuid;
 
@@ -12,6 +14,7 @@ use super::{Context, bootstrap, claims, config_files, hibernation, scale, stop, 
 use crate::objects::{Kind, replica_count};
 use crate::{Error, names, ownership};
 use operator_apply::{Stop, Write};
+use operator_backup::initial_restore::{MARK, SKIPPED, is_marked_owed};
 use operator_plan::plan::Mode;
 
 /// Stops all agents of workloads that were restored with the volumes. No volume is deleted.
@@ -67,7 +70,7 @@ fn take_over(
     order: Write,
 ) -> Result<Vec<Write>, Error> {
     let status = context.change_status(|status| {
-        // The data is adopted, so `restoreFrom` and `bootstrap.from` are skipped.
+        // The data is adopted, so `bootstrap.from` is skipped.
         status.bootstrap_server = None;
         if let Some(id) = id {
             status.replaced_cluster_id = status.cluster_id.replace(id.to_string());
@@ -103,6 +106,15 @@ fn mark_claims(context: &Context<'_>, id: Option<Uuid>) -> Vec<Write> {
     if let Some(id) = id {
         notes[names::CLUSTER_ID] = json!(id);
     }
+
+    // This resource may have taken the volumes for empty. They only owe a restore if the cluster that they come from did.
+    let came_owing = |claim: &PersistentVolumeClaim| {
+        is_marked_owed(&claim.metadata) && claim.annotations().contains_key(names::CLUSTER_ID)
+    };
+    if context.observed.owes_restore && !context.objects.claims.iter().any(came_owing) {
+        notes[MARK] = json!(SKIPPED);
+    }
+
     let patch = json!({"metadata": {"labels": names::labels(context.name), "annotations": notes}});
     (0..context.desired.server_slots.len())
         .filter_map(|ordinal| claims::named(context, ordinal))

@@ -1,45 +1,83 @@
-//! Creates the ConsulRestore for `spec.restoreFrom` when the cluster is ready for it.
+//! The writes for `spec.restoreFrom`: the marks of the data, and the ConsulRestore.
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use serde_json::json;
 
 use super::{Context, Purpose, Task};
-use crate::Error;
 use crate::objects::Kind;
-use operator_api::crd::ConsulRestore;
+use crate::snapshot::TokenState;
+use operator_api::crd::{Stage, condition};
 use operator_apply::Write;
-use operator_backup::initial_restore::{self, Decision};
+use operator_backup::initial_restore::{self, Action, Attempts, Debt, Decision, Input, MARK, OWED};
+use operator_plan::security;
 
-/// The progress of the restore, and the task that creates it if that is due. `None` if no restore is pending.
-pub(super) fn plan(context: &Context<'_>) -> Option<(Decision, Task)> {
-    let (decision, writes) = match decide(context, context.snapshot.details.restore.as_ref()?) {
-        Ok(decision) => {
-            let restore = decision.make.iter();
-            let writes = restore
-                .map(|restore| Write::Create(context.manifest(restore)))
-                .collect();
-            (decision, Ok(writes))
-        }
-        Err(error) => (Decision::pending(error.to_string()), Err(error)),
-    };
-    Some((decision, Task::attempt(Purpose::Restore, writes)))
-}
-
-fn decide(
-    context: &Context<'_>,
-    found: &Result<Option<ConsulRestore>, String>,
-) -> Result<Decision, Error> {
-    let found = found
-        .as_ref()
-        .map_err(|error| Error::NotYet(error.clone()))?;
-    if let Some(found) = found {
-        context.owner.check(Kind::ConsulRestore, &found.metadata)?;
-    }
+/// The next action, and the progress of the restore. `None` if no restore is pending.
+pub(super) fn decide(context: &Context<'_>) -> Option<Decision> {
     let Context {
+        snapshot,
         cluster,
         desired,
         observed,
         step,
         ..
     } = context;
-    let status =
-        operator_plan::status::status(cluster, desired, observed, step, context.snapshot.now);
-    Ok(initial_restore::decide(cluster, &status, found.as_ref()))
+    if context.facts.debt == Debt::None {
+        return None;
+    }
+
+    let status = operator_plan::status::status(cluster, desired, observed, step, snapshot.now);
+    let answers = snapshot.details.security.as_ref();
+    let knows_tokens = answers.is_some_and(|answers| answers.tokens == [TokenState::Known; 2]);
+    initial_restore::decide(&Input {
+        cluster,
+        debt: &context.facts.debt,
+        attempts: attempts(context),
+        is_bootstrapped: condition::is_true(&status.conditions, condition::BOOTSTRAPPED),
+        has_tokens: knows_tokens || security::stages(cluster).acl == Stage::Disabled,
+        now: snapshot.now,
+    })
+}
+
+/// Records the debt or its end on every object that holds data.
+pub(super) fn mark(context: &Context<'_>, decision: Option<&Decision>) -> Vec<Task> {
+    let value = match decision.map(|decision| &decision.action) {
+        _ if context.observed.foreign_volumes.is_some() => return Vec::new(),
+        Some(Action::Settle(result)) => result,
+        _ if context.facts.debt == Debt::Owed => OWED,
+        _ => return Vec::new(),
+    };
+
+    let has_value = |holder: &ObjectMeta| {
+        let found = holder.annotations.as_ref().and_then(|all| all.get(MARK));
+        found.is_some_and(|found| found == value)
+    };
+    let patch = json!({"metadata": {"annotations": {MARK: value}}});
+    let (kind, holders) = context.objects.data_holders(context.cluster);
+    holders
+        .into_iter()
+        .filter(|holder| !has_value(holder))
+        .map(|holder| Task::new(Purpose::Object, [Write::patch(kind, holder, patch.clone())]))
+        .collect()
+}
+
+/// The task that creates or deletes the ConsulRestore.
+pub(super) fn task(context: &Context<'_>, decision: Option<&Decision>) -> Option<Task> {
+    let write = match &decision?.action {
+        _ if !context.decision.may_change => return None,
+        Action::Nothing | Action::Settle(_) => return None,
+        Action::Create(restore) => Write::Create(context.manifest(&**restore)),
+        Action::Delete(restore) => Write::delete(Kind::ConsulRestore, restore),
+    };
+    Some(Task::new(Purpose::Restore, [write]))
+}
+
+/// The attempts that were read, or why they cannot be used.
+fn attempts<'a>(context: &Context<'a>) -> Result<&'a Attempts, String> {
+    let read = context.snapshot.details.restore.as_ref();
+    let attempts = read.ok_or("the ConsulRestore was not read")?.as_ref()?;
+    if let Some(current) = &attempts.current {
+        let owned = context.owner.check(Kind::ConsulRestore, &current.metadata);
+        owned.map_err(|error| error.to_string())?;
+    }
+    Ok(attempts)
 }

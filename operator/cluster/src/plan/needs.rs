@@ -7,7 +7,7 @@ use crate::agents::Target;
 use crate::observe::observe;
 use crate::snapshot::Snapshot;
 use operator_api::crd::{Stage, condition};
-use operator_backup::initial_restore;
+use operator_backup::initial_restore::Debt;
 use operator_plan::plan::{Scope, Step, Task, Waiting};
 
 /// The details to read.
@@ -53,6 +53,7 @@ impl Needs {
         let mut claims = claims::unlisted(context);
         claims.extend(relabel::missing_claims(context).filter_map(|claim| claim.metadata.name));
 
+        let is_owed = observation.facts.debt == Debt::Owed;
         let recovery = &snapshot.cluster.spec.recovery;
         Ok(Needs {
             support,
@@ -60,12 +61,10 @@ impl Needs {
             metadata: relabel::is_due(context),
             claims,
             named_set: matches!(decision.step, Step::Reserve { .. }),
-            restore: initial_restore::is_open(&snapshot.cluster)
-                && !observation.desired.paused
-                && !super::needs_upgrade(&decision.step),
+            restore: is_owed,
             protection: is_probe_due(snapshot, &decision.step),
             node_permissions: recovery.replace_lost_server_after_seconds.is_some(),
-            security,
+            security: security || is_owed,
             management_tokens: has_task(Task::RevokeFormerTokens)
                 || (enforces_acls && has_task(Task::Secure(Scope::All))),
             node_agent_settings: has_task(Task::ReloadNodeAgents),

@@ -45,6 +45,8 @@ pub(crate) struct SupportState {
     holds_spec: bool,
     /// Whether a changed configuration is being checked.
     has_unchecked: bool,
+    /// Whether applications are kept out until the data is restored.
+    owes_restore: bool,
 }
 
 impl SupportState {
@@ -81,6 +83,7 @@ impl SupportState {
             balancers: context.facts.balancers.clone(),
             holds_spec: rollouts.holds_spec(),
             has_unchecked: observed.image_check.is_some(),
+            owes_restore: observed.owes_restore,
         }
     }
 }
@@ -134,7 +137,7 @@ pub(super) fn tasks(context: &Context<'_>, draft: &mut Draft) -> Vec<Task> {
         shared_config(context, live, &state),
     ));
 
-    for service in objects::services(cluster)
+    for service in objects::services(cluster, state.owes_restore)
         .iter()
         .chain(&state.balancers.services(cluster))
     {
@@ -154,7 +157,8 @@ pub(super) fn tasks(context: &Context<'_>, draft: &mut Draft) -> Vec<Task> {
     );
 
     let is_hibernating = state.hibernated || cluster.spec.hibernate;
-    if state.bootstrapped && cluster.spec.client_daemon_set && !is_hibernating {
+    let may_serve = state.bootstrapped && !state.owes_restore && !is_hibernating;
+    if cluster.spec.client_daemon_set && may_serve {
         let listed = find(
             context,
             live,

@@ -1,7 +1,7 @@
 //! Reads the snapshots, restores, schedules and data copies that concern a cluster.
 
 use k8s_openapi::api::batch::v1::Job;
-use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::api::{ApiResource, DynamicObject, ListParams};
 use kube::{Api, ResourceExt as _};
 use serde_json::json;
@@ -12,6 +12,8 @@ use crate::observe::safety_snapshot::{self, Change};
 use crate::snapshot::{CopyObjects, KubeObjects, SafetySnapshotLookup, Snapshot};
 use crate::{Error, names};
 use operator_api::crd::{ConsulRestore, ConsulSnapshot, ConsulSnapshotSchedule, JobPhase};
+use operator_backup::initial_restore::{self, Attempts};
+use operator_backup::{JOB, job_status};
 
 impl Reader<'_> {
     /// Kind and name of a running snapshot or restore of this cluster, if a hibernation is about to begin. They are listed as
@@ -44,6 +46,32 @@ impl Reader<'_> {
         Ok(None)
     }
 
+    /// The ConsulRestore for `spec.restoreFrom`. If there is none, the Jobs and pods that an earlier one may have left.
+    pub(super) async fn restore_attempts(&self) -> Result<Attempts, Error> {
+        let name = initial_restore::name(self.cluster);
+        let mut attempts = Attempts {
+            current: self.api::<ConsulRestore>().get_opt(&name).await?,
+            unfinished: Vec::new(),
+        };
+        if attempts.current.is_some() {
+            return Ok(attempts);
+        }
+
+        let of_restores = ListParams::default().labels(&format!("{JOB}=restore"));
+        for job in self.api::<Job>().list(&of_restores).await? {
+            if !job_status::is_finished(&job) {
+                attempts.unfinished.push(("Job", job.metadata));
+            }
+        }
+        for pod in self.api::<Pod>().list(&of_restores).await? {
+            let phase = pod.status.and_then(|status| status.phase);
+            if !matches!(phase.as_deref(), Some("Succeeded" | "Failed")) {
+                attempts.unfinished.push(("Pod", pod.metadata));
+            }
+        }
+        Ok(attempts)
+    }
+
     /// The Job that copies the data of another cluster, and the Secrets that it needs.
     pub(super) async fn copy(&self, objects: &KubeObjects) -> Result<CopyObjects, Error> {
         let source = data_copy::awaited_source(self.cluster);
@@ -73,7 +101,8 @@ impl Reader<'_> {
             .flatten()
             .map(|image| safety_snapshot::change(snapshot, image));
         let change = changes.max().unwrap_or(Change::None);
-        if change == Change::None {
+        // A cluster that owes its restore has no data to save.
+        if change == Change::None || snapshot.debt().closes_cluster() {
             return SafetySnapshotLookup::Skipped;
         }
 

@@ -13,8 +13,6 @@ use crate::objects::Kind;
 use crate::plan::Needs;
 use crate::snapshot::{Details, Snapshot};
 use crate::{Error, names};
-use operator_api::crd::ConsulRestore;
-use operator_backup::initial_restore;
 
 impl Reader<'_> {
     pub(super) async fn details(
@@ -34,9 +32,9 @@ impl Reader<'_> {
             let found = self.all_metadata().boxed().await;
             details.metadata = Some(found.map_err(|error| error.to_string()));
         }
+        // Read the restore before the tokens, so that tokens which it has since replaced do not count as working.
         if needs.restore {
-            let name = initial_restore::name(self.cluster);
-            let found = self.api::<ConsulRestore>().get_opt(&name).await;
+            let found = self.restore_attempts().boxed().await;
             details.restore = Some(found.map_err(|error| error.to_string()));
         }
         if needs.protection {

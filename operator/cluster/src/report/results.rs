@@ -24,6 +24,10 @@ type Failure = operator_apply::Failure<Purpose>;
 /// Maximum number of namespaces without the CA ConfigMap that the status names.
 const CA_PROBLEMS_MAX: usize = 5;
 
+/// Reconcile intervals while a restore is under way, and while it is stalled.
+const RESTORE_INTERVAL: Duration = Duration::from_secs(2);
+const STALLED_RESTORE_INTERVAL: Duration = Duration::from_secs(20);
+
 /// What a plan has achieved.
 #[derive(Default)]
 pub(super) struct Results {
@@ -100,6 +104,7 @@ impl Results {
             .requeue_after
             .into_iter()
             .chain(intent.upkeep.requeue_after)
+            .chain(restore_delay(intent))
             .min();
 
         let mut of_support = problems.of_support;
@@ -211,7 +216,9 @@ impl Results {
                 }
             }
             Purpose::Restore => {
-                self.restore = Some(Decision::pending(error.to_string()));
+                if let Some(decision) = &mut self.restore {
+                    decision.restored.message = Some(error.to_string());
+                }
                 if let Error::Impossible(problem) = error {
                     problems.others.push(*problem);
                 } else {
@@ -273,6 +280,16 @@ impl Results {
             self.unfinished = Some(Waiting::NodeAgents(reason));
         }
     }
+}
+
+/// The delay for a steady cluster whose restore is under way. No watch reports that an earlier attempt is gone.
+fn restore_delay(intent: &Intent) -> Option<Duration> {
+    let restore = intent.restore.as_ref()?;
+    let delay = match restore.stall {
+        Some(_) => STALLED_RESTORE_INTERVAL,
+        None => RESTORE_INTERVAL,
+    };
+    (intent.step == Step::Steady).then_some(delay)
 }
 
 fn rebuild_message(snapshot: &Snapshot, intent: &Intent) -> Option<String> {

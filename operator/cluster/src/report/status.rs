@@ -78,7 +78,8 @@ pub(super) fn update(
     if let Some(deadline) = shown.deadline {
         add_deadline(&mut status, deadline);
     }
-    add_restore(&mut status, &cluster, results, input);
+    let debt = &input.observation.facts.debt;
+    initial_restore::qualify(&cluster, &mut status, debt, results.restore.as_ref(), now);
     add_problems(
         &mut status,
         stored.as_ref(),
@@ -213,21 +214,6 @@ fn render(input: Input<'_>, cluster: &ConsulCluster, step: &Step) -> ConsulClust
         add_note(&mut status, text);
     }
     status
-}
-
-/// Adds the progress of `spec.restoreFrom`.
-fn add_restore(
-    status: &mut ConsulClusterStatus,
-    cluster: &ConsulCluster,
-    results: &Results,
-    input: Input<'_>,
-) {
-    let mut is_stalled = false;
-    if let Some(decision) = &results.restore {
-        status.restored = Some(decision.restored.clone());
-        is_stalled = decision.is_stalled;
-    }
-    initial_restore::qualify(cluster, status, is_stalled, input.now);
 }
 
 /// Adds the condition `DeletionProtected`. Returns false if the spec enables deletion protection and its enforcement could not be

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::agents::Target;
 use crate::objects::Kind;
-use operator_api::crd::ConsulRestore;
+use operator_backup::initial_restore::Attempts;
 use operator_kube::requests::Refused;
 use operator_plan::security::federation::Records;
 use operator_plan::security::token_rotation::KnownToken;
@@ -28,8 +28,8 @@ pub(crate) struct Details {
     pub claims: BTreeMap<String, Option<PersistentVolumeClaim>>,
     /// An object with the name of the servers' StatefulSet, whoever owns it.
     pub named_set: Option<ObjectMeta>,
-    /// The ConsulRestore for `spec.restoreFrom`, or why it cannot be read.
-    pub restore: Option<Result<Option<ConsulRestore>, String>>,
+    /// The attempts to restore `spec.restoreFrom`, or why they cannot be read.
+    pub restore: Option<Result<Attempts, String>>,
     /// Whether Kubernetes enforces `spec.deletionProtection`.
     pub is_protection_enforced: Option<bool>,
     /// Whether the operator may not read the objects that show whether a server's node is lost.

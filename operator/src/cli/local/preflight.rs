@@ -68,12 +68,17 @@ pub(super) fn check_rolling_change(before: &ConsulCluster, now: &ConsulCluster) 
 pub(super) fn check_change(before: &ConsulCluster, now: &ConsulCluster) -> Result<()> {
     let old = &before.spec;
     let new = &now.spec;
+    let status = before.status.as_ref();
+    let awaits_restore =
+        old.restore_from.is_some() && status.is_none_or(|status| status.restored.is_none());
+    let is_source_valid =
+        awaits_restore || new.restore_from.is_none() || old.restore_from == new.restore_from;
     let fields = [
         ("metadata.name", before.metadata.name == now.metadata.name),
         ("spec.datacenter", old.datacenter == new.datacenter),
         ("spec.domain", old.domain == new.domain),
         ("spec.nodePrefix", old.node_prefix == new.node_prefix),
-        ("spec.restoreFrom", old.restore_from == new.restore_from),
+        ("spec.restoreFrom", is_source_valid),
     ];
     if let Some((field, _)) = fields.iter().find(|(_, same)| !same) {
         bail!("{field} cannot change");

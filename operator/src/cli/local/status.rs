@@ -16,6 +16,7 @@ use super::{ClusterSelector, advice, locate, progress};
 use crate::cli::Stalled;
 use agent_types::diagnosis;
 use operator_api::crd::{ConsulCluster, ConsulClusterStatus, MemberRole, Phase, condition};
+use operator_backup::initial_restore::{self, Debt};
 use operator_local::Local;
 use operator_local::cluster_dir::{ClusterDir, LOCK};
 use operator_plan::findings::{Access, Findings};
@@ -101,6 +102,7 @@ pub(super) fn current(local: &Local, observed: &Observed, step: &Step) -> Consul
     let mut status =
         operator_plan::status::status(local.cluster(), local.desired(), observed, step, now);
     advice::reword(&mut status, step);
+    initial_restore::qualify(local.cluster(), &mut status, &Debt::None, None, now);
     status
 }
 
