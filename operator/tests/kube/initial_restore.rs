@@ -45,7 +45,7 @@ impl Scene {
     /// A cluster with one server, whose restore has just begun.
     async fn restoring() -> Self {
         let mut scene = Scene::new(json!({"servers": 1}), RIGHT);
-        scene.restores.job_turns = 4;
+        scene.restores.job_turns = 6;
         let runs = |job: &Value| job["spec"]["suspend"] == false;
         scene.until(|world| world.list("jobs").any(runs)).await;
         scene
@@ -197,6 +197,14 @@ async fn an_ephemeral_server_owes_its_restore_without_a_status_or_a_source() {
 async fn a_failed_or_deleted_restore_is_tried_again() {
     let mut scene = Scene::restoring().await;
     scene.restores.interruptions = 1;
+    scene
+        .until(|world| world.condition("Reconciling").contains("killed"))
+        .await;
+    let stalled = scene.platform.world().condition("Stalled");
+    assert!(stalled.starts_with("False"), "{stalled}");
+
+    let policy = json!({"progressDeadlineSeconds": 60});
+    scene.platform.world().change("updatePolicy", policy);
     scene.until_stalled("killed").await;
     assert_eq!(scene.until_ready().await, 1);
 

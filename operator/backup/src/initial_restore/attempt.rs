@@ -1,7 +1,9 @@
 //! Decides on the next action for a cluster that owes its restore. Each attempt is one ConsulRestore.
 
+use std::time::Duration;
+
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
-use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use k8s_openapi::jiff::Timestamp;
 
 use super::status::FAILED;
 use super::{Debt, name, name_prefix, recorded, short_uid};
@@ -15,10 +17,10 @@ use operator_api::crd::{
 const SKIP: &str = "consulcluster.dev/skip-restore";
 
 /// Delay before a failed ConsulRestore is replaced. The logs of its Job can be read meanwhile.
-const RETRY_DELAY: SignedDuration = SignedDuration::from_secs(60);
+const RETRY_DELAY: Duration = Duration::from_secs(60);
 
 /// Time after which an object of an earlier attempt is not expected to go away by itself.
-const LEFTOVER_AGE_MAX: SignedDuration = SignedDuration::from_mins(5);
+const LEFTOVER_AGE_MAX: Duration = Duration::from_mins(5);
 
 /// What exists of the attempts to restore a cluster.
 #[derive(Debug, Clone, Default)]
@@ -150,6 +152,10 @@ fn follow(input: &Input<'_>, current: &ConsulRestore, source: Option<&RestoreSou
             let text =
                 format!("the last attempt failed, and is repeated after a minute: {message}");
             let mut decision = failing(input.cluster, JobPhase::Pending, &text);
+            // An interrupted attempt needs nobody, unless the next ones fail too.
+            if !is_overdue(input) {
+                decision.stall = None;
+            }
             if is_older(status.completion_time.as_ref(), RETRY_DELAY, input.now) {
                 decision.action = delete();
             }
@@ -160,6 +166,15 @@ fn follow(input: &Input<'_>, current: &ConsulRestore, source: Option<&RestoreSou
         }
         phase => progress(phase, message),
     }
+}
+
+/// Whether the restore has been owed for longer than the progress deadline.
+fn is_overdue(input: &Input<'_>) -> bool {
+    let status = input.cluster.status.as_ref();
+    let owed = status.and_then(|status| status.condition(condition::RESTORE_OWED));
+    let since = owed.map(|owed| &owed.last_transition_time);
+    let deadline = input.cluster.spec.update_policy.progress_deadline();
+    is_older(since, deadline, input.now)
 }
 
 /// Whether a Job or a pod belongs to an attempt for a cluster with this name. That includes those of an earlier resource.
@@ -217,8 +232,9 @@ fn restore(cluster: &ConsulCluster, source: &RestoreSource) -> ConsulRestore {
     }
 }
 
-fn is_older(time: Option<&Time>, age: SignedDuration, now: Timestamp) -> bool {
-    time.is_some_and(|time| now.duration_since(time.0) >= age)
+fn is_older(time: Option<&Time>, age: Duration, now: Timestamp) -> bool {
+    let passed = time.and_then(|time| Duration::try_from(now.duration_since(time.0)).ok());
+    passed.is_some_and(|passed| passed >= age)
 }
 
 fn skip_advice(cluster: &ConsulCluster) -> String {

@@ -57,7 +57,7 @@ impl Restoring {
             _ => source(RIGHT),
         };
         match fault {
-            Fault::RestoreInterrupted => self.model.interruptions += 1,
+            Fault::RestoreInterrupted => self.model.interruptions = 1,
             Fault::RestoreDeleted => return remove_first(world, "consulrestores", "initial"),
             Fault::RestoreJobDeleted => return remove_first(world, "jobs", "restore"),
             Fault::RestoreCallCut => {
