@@ -2,8 +2,8 @@
 //! message of its pod.
 
 mod encryption;
-mod restore_retries;
 mod foreign_tokens;
+mod restore_retries;
 mod restore_tests;
 mod restores;
 

@@ -7,7 +7,8 @@ use crate::agents::Target;
 use crate::observe::observe;
 use crate::snapshot::Snapshot;
 use operator_api::crd::{Stage, condition};
-use operator_backup::{data_copy, initial_restore};
+use operator_backup::data_copy;
+use operator_backup::initial_restore::Debt;
 use operator_plan::plan::{Scope, Step, Task, Waiting};
 use operator_plan::security::token_rotation::after_rotation;
 
@@ -56,6 +57,7 @@ impl Needs {
         let mut claims = claims::unlisted(context);
         claims.extend(relabel::missing_claims(context).filter_map(|claim| claim.metadata.name));
 
+        let is_owed = observation.facts.debt == Debt::Owed;
         let recovery = &snapshot.cluster.spec.recovery;
         Ok(Needs {
             support,
@@ -63,12 +65,10 @@ impl Needs {
             metadata: relabel::is_due(context),
             claims,
             named_set: matches!(decision.step, Step::Reserve { .. }),
-            restore: initial_restore::is_open(&snapshot.cluster)
-                && !observation.desired.paused
-                && !super::needs_upgrade(&decision.step),
+            restore: is_owed,
             protection: is_probe_due(snapshot, &decision.step),
             node_permissions: recovery.replace_lost_server_after_seconds.is_some(),
-            security,
+            security: security || is_owed,
             management_tokens: (is_rotated && has_task(Task::RevokeFormerTokens))
                 || (enforces_acls && has_task(Task::Secure(Scope::All))),
             // A copy keeps all tokens, even if it finishes before the agents' token is created.
