@@ -2276,9 +2276,9 @@ spec:
                 type: object
               restoreFrom:
                 description: |-
-                  Snapshot that a new cluster starts with. It is restored once, after the bootstrap and before
-                  the cluster becomes `Ready`. It is ignored if the servers already have data. The field can
-                  be removed later, but not set or changed.
+                  Snapshot that a new cluster starts with. Until it is restored, the cluster is not `Ready`, its
+                  Services have no endpoints, and the field can be corrected. It is ignored if the servers
+                  already have data.
                 nullable: true
                 properties:
                   destination:
@@ -3109,8 +3109,6 @@ spec:
               rule: '(has(self.storage) && has(self.storage.storageClassName) ? self.storage.storageClassName : '''') == (has(oldSelf.storage) && has(oldSelf.storage.storageClassName) ? oldSelf.storage.storageClassName : '''')'
             - message: nodePrefix cannot change
               rule: has(self.nodePrefix) == has(oldSelf.nodePrefix) && (!has(self.nodePrefix) || self.nodePrefix == oldSelf.nodePrefix)
-            - message: 'restoreFrom is only used when the cluster is created: it can be removed, but not set or changed'
-              rule: '!has(self.restoreFrom) || (has(oldSelf.restoreFrom) && self.restoreFrom == oldSelf.restoreFrom)'
             - message: gossip encryption cannot be disabled again
               rule: '!has(oldSelf.gossip) || !oldSelf.gossip.enabled || (has(self.gossip) && self.gossip.enabled)'
             - message: 'tls.secretRef is required with mode: Secret, and not allowed otherwise'
@@ -3760,6 +3758,8 @@ spec:
           rule: size(self.metadata.name) <= 40
         - message: metadata.name must start with a letter and have no dots, because it is the name of a Service
           rule: has(self.status) || self.metadata.name.matches('^[a-z][-a-z0-9]*$')
+        - message: 'spec.restoreFrom can only be set or changed while the cluster waits for its first restore: create a ConsulRestore to replace the data of this cluster'
+          rule: '!has(self.spec.restoreFrom) || (has(oldSelf.spec.restoreFrom) && self.spec.restoreFrom == oldSelf.spec.restoreFrom) || (has(oldSelf.status) && has(oldSelf.status.restored) ? oldSelf.status.restored.phase in [''Pending'', ''Running''] : has(oldSelf.spec.restoreFrom))'
     served: true
     storage: true
     subresources:
