@@ -67,7 +67,9 @@ pub(super) fn inherit_token<'a>(
         .filter(|(mark, token)| is_token_of_predecessor(declared, *mark, token))
         .filter(|(mark, _)| !may_be_live(mark.namespace, cluster, tokens))
         .collect();
-    candidates.sort_by_key(|(mark, token)| (mark.names(declared), time_of(token, "CreateTime")));
+    // Times are whole seconds, so the index breaks ties.
+    let created = |token: &Value| (time_of(token, "CreateTime"), token["CreateIndex"].as_u64());
+    candidates.sort_by_key(|(mark, token)| (mark.names(declared), created(token)));
     let (last, _) = *candidates.last()?;
     candidates.retain(|(mark, _)| *mark == last);
 
