@@ -2,6 +2,7 @@
 //! message of its pod.
 
 mod encryption;
+mod foreign_tokens;
 mod restore_retries;
 mod restore_tests;
 mod restores;
