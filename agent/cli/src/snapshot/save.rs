@@ -1,23 +1,22 @@
 //! `agent snapshot save`.
 
 use std::path::PathBuf;
-use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 
-use super::location::{LeftOver, Location};
 use super::report::{self, Report};
-use super::{EncryptionFlags, Error, S3_HELP, S3Flags, one_file, retry};
+use super::{EncryptionFlags, S3_HELP, S3Flags, ServerEncryptionFlags, one_file, retries};
 use crate::api::{ApiFlags, ServerFlags};
 use crate::{CommandResult, Failure, Io, flags};
-use agent_client::{api, archive};
-use agent_data_dir::consul_snapshot;
-use agent_env::bounded_file::snapshot_bytes_max;
+use agent_backup::s3::Retries;
+use agent_backup::{
+    Encryption, Error, LeftOver, Location, Verified, download_client, send_until_accepted,
+};
+use agent_client::api;
+use agent_types::go_bool;
 
-/// Timeout for the download of the snapshot.
-const TIME_MAX: Duration = Duration::from_secs(600);
-
-/// Saves a consistent snapshot of the cluster state to a file or to s3://BUCKET/KEY, and verifies it.
+/// Saves a consistent snapshot of the cluster state to a file or to s3://BUCKET/KEY, and verifies it. S3 needs -recipient or
+/// -no-encryption [environment: AGENT_NO_ENCRYPTION]. A file is encrypted only with -recipient.
 #[derive(Args)]
 #[command(after_help = S3_HELP)]
 pub(crate) struct Flags {
@@ -29,6 +28,8 @@ pub(crate) struct Flags {
     s3: S3Flags,
     #[command(flatten)]
     encryption: EncryptionFlags,
+    #[command(flatten)]
+    server_encryption: ServerEncryptionFlags,
     /// Append these to the name of FILE, before its extension: version (of Consul's API), dc; separated by commas
     #[arg(long, value_delimiter = ',')]
     append_filename: Vec<NamePart>,
@@ -63,23 +64,33 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
 async fn save(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
     let file = &*file_name(flags, io).await?;
     let failed = "Error saving snapshot";
-    let location = |text: &str, is_job: bool, io: &Io<'_>| {
-        Location::new(text, &flags.s3, is_job, io).map_err(Failure::because(failed))
+    let location = |text: &str, retries: Retries, io: &Io<'_>| {
+        flags
+            .s3
+            .location(text, retries, io)
+            .map_err(Failure::because(failed))
     };
 
     // All arguments are checked before the download.
-    let mut target = location(file, flags.report.is_some(), io)?;
-    let encryption = flags
-        .encryption
-        .read()
-        .map_err(|error| Failure::Usage(error.to_string()))?;
+    let mut target = location(file, retries(flags.report.as_deref()), io)?;
+    let server_encryption = flags.server_encryption.read()?;
     if let Location::Object { s3, .. } = &mut target {
-        s3.encryption = encryption;
-    } else if encryption.is_some() {
+        s3.encryption = server_encryption;
+    } else if server_encryption.is_some() {
         return Err(Failure::Usage(
             "Server-side encryption does not apply to a file: save to s3://BUCKET/KEY".into(),
         ));
     }
+
+    let encryption = match (flags.encryption.read()?, &target) {
+        (Some(encryption), _) => encryption,
+        // Scripts for Consul expect a plain file.
+        (None, Location::File(_)) => Encryption::Disabled,
+        (None, Location::Object { .. }) if is_disabled_by_variable(io) => Encryption::Disabled,
+        (None, Location::Object { .. }) => {
+            return Err(Failure::because(failed)(Error::EncryptionNotChosen));
+        }
+    };
 
     let mut older = Vec::new();
     for text in &flags.delete {
@@ -89,34 +100,29 @@ async fn save(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
             return Err(Failure::Usage(text));
         }
         // Use the short retry time for deletions even in a job, because the next job deletes any snapshots that remain.
-        let mut old = location(text, false, io)?;
+        let mut old = location(text, Retries::COMMAND, io)?;
         old.share_credentials(&target);
         older.push((text, old));
     }
 
-    let client = flags.api.client(io)?;
-    let client = client
-        .with_timeout(TIME_MAX)
-        .with_answer_bytes_max(snapshot_bytes_max());
+    let client = download_client(&flags.api.client(io)?);
     let request = api::snapshot::save().params(flags.server.params());
-    let response =
-        retry::send_until_accepted(flags.report.is_some(), || client.response_to(&request))
-            .await
-            .map_err(Failure::because(failed))?;
-    let response = response.success().map_err(Failure::because(failed))?;
-    // A Consul snapshot is verified later, by converting it after it has been written.
-    if !consul_snapshot::is_archive(&response.body) {
-        archive::read(&response.body).map_err(Failure::because(
-            "Error verifying snapshot file, nothing was saved",
-        ))?;
-    }
-
-    let size = response.body.len();
-    let make_folders = flags::on(flags.make_folders);
-    let written = target
-        .write_verified(response.body, make_folders)
+    let response = send_until_accepted(flags.report.is_some(), || client.response_to(&request))
         .await
-        .map_err(Failure::because("Error writing snapshot file"))?;
+        .map_err(Failure::because(failed))?;
+    let response = response.success().map_err(Failure::because(failed))?;
+    let snapshot = Verified::new(response.body).map_err(Failure::because(
+        "Error verifying snapshot file, nothing was saved",
+    ))?;
+
+    let failed = "Error writing snapshot file";
+    if flags::on(flags.make_folders) {
+        target.make_folders().map_err(Failure::because(failed))?;
+    }
+    let written = target
+        .write(snapshot, &encryption)
+        .await
+        .map_err(Failure::because(failed))?;
     writeln!(
         io.out,
         "Saved and verified snapshot to index {}",
@@ -126,7 +132,7 @@ async fn save(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
     let mut report = Report {
         index: written.about.index,
         term: written.about.term,
-        size,
+        size: written.size,
         sha256: written.sha256,
         location: file.to_owned(),
         ..Report::default()
@@ -146,9 +152,9 @@ async fn save(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
             continue;
         }
         let deleted = if location.is_same(&target) {
-            Err(Error::DeletesNewSnapshot)
+            Err("it is the new snapshot".to_owned())
         } else {
-            location.delete().await
+            location.delete().await.map_err(|error| error.to_string())
         };
         match deleted {
             Ok(()) => {
@@ -159,12 +165,18 @@ async fn save(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
             // delete.
             Err(error) => {
                 io.fail(format!("Error deleting {text}: {error}"));
-                report.add_not_deleted(text, &error.to_string());
+                report.add_not_deleted(text, &error);
             }
         }
     }
     report.write(flags.report.as_deref())?;
     Ok(0)
+}
+
+/// Whether the environment says `-no-encryption`. The operator's Jobs use the variable, because they run the cluster's image, which
+/// may not know the flag.
+fn is_disabled_by_variable(io: &Io<'_>) -> bool {
+    flags::on((io.env)("AGENT_NO_ENCRYPTION").and_then(|text| go_bool::parse(&text)))
 }
 
 /// FILE with the parts of `-append-filename`.
