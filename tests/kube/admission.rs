@@ -108,7 +108,7 @@ fn every_invalid_cluster_is_refused_with_a_message_that_names_the_field() {
         (
             "c",
             json!({"restoreFrom": {"snapshot": "x", "file": "y"}}),
-            &["either a snapshot, or a file"],
+            &["either a snapshot, or a destination"],
         ),
         (
             "c",

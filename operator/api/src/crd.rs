@@ -198,7 +198,7 @@ const SHARED_KEYS: [(&str, &str); 2] = [
     validation = Rule::new("!has(oldSelf.gossip) || !oldSelf.gossip.enabled || (has(self.gossip) && self.gossip.enabled)").message("gossip encryption cannot be disabled again"),
     validation = Rule::new("!has(self.tls) || (self.tls.mode == 'Secret') == has(self.tls.secretRef)").message("tls.secretRef is required with mode: Secret, and not allowed otherwise"),
     validation = Rule::new("!has(self.tls) || self.tls.mode != 'Secret' || has(self.tls.clientSecretRef) || (self.clients == 0 && !(has(self.clientDaemonSet) && self.clientDaemonSet))").message("tls.clientSecretRef is needed if there are client agents"),
-    validation = Rule::new("!has(self.restoreFrom) || has(self.restoreFrom.snapshot) || has(self.restoreFrom.destination)").message("restoreFrom needs a snapshot, or a destination and a file"),
+    validation = Rule::new("!has(self.restoreFrom) || has(self.restoreFrom.snapshot) || has(self.restoreFrom.destination)").message("restoreFrom needs a snapshot, or a destination"),
     validation = Rule::new("!has(self.tls) || self.tls.mode != 'Disabled' || !has(self.tls.caBundle)").message("remove tls.caBundle with mode: Disabled"),
     validation = Rule::new(client_data::HOST_RULE).message(client_data::HOST_MESSAGE),
     validation = Rule::new(client_data::STORAGE_RULE).message(client_data::STORAGE_MESSAGE),

@@ -111,8 +111,9 @@ impl Scene {
 
 #[tokio::test]
 async fn services_and_clients_wait_for_the_restore() {
-    let spec = json!({"servers": 3, "clients": 1, "clientDaemonSet": true, "dns": {}});
-    let mut scene = Scene::new(spec, RIGHT);
+    let from = json!({"destination": {"s3": {"bucket": "keep"}}});
+    let spec = json!({"servers": 3, "clients": 1, "clientDaemonSet": true, "dns": {}, "restoreFrom": from});
+    let mut scene = Scene::of(FakeKube::new(spec));
     assert_eq!(scene.until_ready().await, 1);
 
     let restored = scene.restored();

@@ -87,6 +87,10 @@ fn errors_name_the_field_its_position_and_the_allowed_values() {
             "unknown variant `all`, expected `External` or `All`",
         ),
         (
+            "  restoreFrom: {snapshot: a, destination: {s3: {bucket: keep}}}\n",
+            "spec.restoreFrom: needs either a snapshot, or a destination with an optional file",
+        ),
+        (
             "  updatePolicy: {maxLag: -1}\n",
             "spec.updatePolicy.maxLag: must be between 0 and 1000000, got -1",
         ),

@@ -240,10 +240,9 @@ pub fn validate(cluster: &ConsulCluster) -> Result<(), Invalid> {
     }
     range("spec.updatePolicy.maxLag", policy.max_lag, 0, 1_000_000)?;
     if let Some(from) = &spec.restore_from
-        && (from.snapshot.is_some() == from.file.is_some()
-            || (from.snapshot.is_some() && from.destination.is_some()))
+        && from.snapshot.is_some() == (from.destination.is_some() || from.file.is_some())
     {
-        let problem = "needs either a snapshot, or a file and its destination";
+        let problem = "needs either a snapshot, or a destination with an optional file";
         return Err(Invalid::new("spec.restoreFrom", problem));
     }
 
@@ -331,6 +330,11 @@ pub fn validate_local(spec: &ConsulClusterSpec) -> Result<(), Invalid> {
             "spec.restoreFrom",
             restore.is_some_and(|from| from.snapshot.is_some() || from.destination.is_some()),
             "restore a local file instead, with restoreFrom: {file: PATH}",
+        ),
+        (
+            "spec.restoreFrom.privateKeySecret",
+            restore.is_some_and(|from| from.private_key_secret.is_some()),
+            "pass the key with --private-key FILE instead",
         ),
         (
             "spec.expandExtraArgs",
