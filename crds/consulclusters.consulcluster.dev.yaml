@@ -3115,7 +3115,7 @@ spec:
               rule: '!has(self.tls) || (self.tls.mode == ''Secret'') == has(self.tls.secretRef)'
             - message: tls.clientSecretRef is needed if there are client agents
               rule: '!has(self.tls) || self.tls.mode != ''Secret'' || has(self.tls.clientSecretRef) || (self.clients == 0 && !(has(self.clientDaemonSet) && self.clientDaemonSet))'
-            - message: restoreFrom needs a snapshot, or a destination and a file
+            - message: restoreFrom needs a snapshot, or a destination
               rule: '!has(self.restoreFrom) || has(self.restoreFrom.snapshot) || has(self.restoreFrom.destination)'
             - message: 'remove tls.caBundle with mode: Disabled'
               rule: '!has(self.tls) || self.tls.mode != ''Disabled'' || !has(self.tls.caBundle)'
