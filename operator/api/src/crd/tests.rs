@@ -411,8 +411,8 @@ fn crd_manifest_has_the_expected_names_subresources_columns_and_rules() {
     let schema = &version["schema"]["openAPIV3Schema"];
     let spec = &schema["properties"]["spec"]["properties"];
     let rules = |value: &Value| value["x-kubernetes-validations"].as_array().unwrap().len();
-    assert_eq!(rules(schema), 2);
-    assert_eq!(rules(&schema["properties"]["spec"]), 30);
+    assert_eq!(rules(schema), 3);
+    assert_eq!(rules(&schema["properties"]["spec"]), 29);
     assert_eq!(rules(&spec["servers"]), 2);
     let size = &spec["storage"]["properties"]["size"];
     assert_eq!((rules(&spec["extraArgs"]), rules(size)), (1, 1));
