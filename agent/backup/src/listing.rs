@@ -85,17 +85,16 @@ impl Listing {
             }
         }
 
-        listing.entries.sort_by_key(|entry| {
-            let index = entry.label().map(|label| label.index);
-            Reverse((entry.taken().or(entry.modified), index))
-        });
+        listing
+            .entries
+            .sort_by_key(|entry| Reverse((entry.taken().or(entry.modified), entry.index())));
         Ok(listing)
     }
 
     /// The snapshot with the highest index.
     ///
     /// # Errors
-    /// There is none, the snapshots are of several clusters, or an unusable file may be newer.
+    /// There is none, the snapshots are of several clusters, or another file may be newer.
     pub fn newest(&self) -> Result<&Entry, NoNewest> {
         newest::choose(&self.entries)
     }
@@ -130,6 +129,11 @@ impl Entry {
             State::Complete(label) | State::WrongSize(label) => Some(label),
             State::Unknown(_) => None,
         }
+    }
+
+    /// The Raft index of the snapshot, if its header is intact.
+    pub fn index(&self) -> Option<u64> {
+        Some(self.label()?.index)
     }
 
     /// When the snapshot was taken, if its header is intact.

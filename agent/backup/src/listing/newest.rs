@@ -5,11 +5,11 @@
 
 use std::collections::BTreeMap;
 
-use jiff::SignedDuration;
+use jiff::{SignedDuration, Timestamp};
 
 use super::Entry;
 
-/// How far the clock of the storage may be behind the clock of the cluster.
+/// Maximum difference between the clocks of the servers and the storage.
 const CLOCK_SKEW_MAX: SignedDuration = SignedDuration::from_secs(60);
 
 /// Why no snapshot is the newest. A message continues a sentence that starts with the destination.
@@ -25,6 +25,17 @@ pub enum NoNewest {
         .0.join(", ")
     )]
     SeveralClusters(Vec<String>),
+    /// The later snapshot is stale, or the cluster went back to older data. Only its owner knows which.
+    #[error(
+        "holds {later}, whose index is lower than that of the earlier {highest}, as after a rollback of the servers' disks: name \
+         the file to restore"
+    )]
+    IndexWentBack {
+        /// Describes the later snapshot.
+        later: String,
+        /// Describes the snapshot with the highest index.
+        highest: String,
+    },
     /// An unusable file may be newer than all others.
     #[error(
         "holds {name}, which may be the newest snapshot, but {problem}: name the file to restore{}",
@@ -44,10 +55,7 @@ pub(super) fn choose(entries: &[Entry]) -> Result<&Entry, NoNewest> {
     let mut clusters = BTreeMap::new();
     let mut ranked: Vec<&Entry> = entries.iter().collect();
     // Snapshots with the same index have the same data, so a usable one ranks higher.
-    ranked.sort_by_key(|entry| {
-        let index = entry.label().map(|label| label.index);
-        (index, entry.problem().is_none(), entry.taken())
-    });
+    ranked.sort_by_key(|entry| (entry.index(), entry.problem().is_none(), entry.taken()));
     for entry in &ranked {
         if let Some(label) = entry.label() {
             clusters.insert(label.cluster, *entry);
@@ -75,13 +83,32 @@ pub(super) fn choose(entries: &[Entry]) -> Result<&Entry, NoNewest> {
             });
         }
     }
-    Ok(best)
+
+    let rivals = entries.iter().filter(|entry| went_back(best, entry));
+    match rivals.max_by_key(|entry| entry.taken()) {
+        Some(later) => Err(NoNewest::IndexWentBack {
+            later: describe(later),
+            highest: describe(best),
+        }),
+        None => Ok(best),
+    }
+}
+
+/// Whether `to` was taken after `from`, but has a lower index. The clock of the storage can refute a time in the future.
+fn went_back(from: &Entry, to: &Entry) -> bool {
+    let is_later = is_clearly_before(from.taken(), to.taken()) && !was_stored_before(to, from);
+    is_later && to.index() < from.index()
 }
 
 /// Whether a file was last written before a snapshot was taken, and so cannot hold newer data.
 fn was_stored_before(file: &Entry, snapshot: &Entry) -> bool {
-    let times = file.modified.zip(snapshot.taken());
-    times.is_some_and(|(stored, taken)| taken.duration_since(stored) > CLOCK_SKEW_MAX)
+    is_clearly_before(file.modified, snapshot.taken())
+}
+
+/// Whether both times are known, and further apart than two clocks may be.
+fn is_clearly_before(earlier: Option<Timestamp>, later: Option<Timestamp>) -> bool {
+    let times = earlier.zip(later);
+    times.is_some_and(|(earlier, later)| later.duration_since(earlier) > CLOCK_SKEW_MAX)
 }
 
 fn describe(entry: &Entry) -> String {
@@ -126,8 +153,32 @@ mod tests {
     }
 
     #[test]
-    fn highest_index_wins_over_a_later_stale_snapshot() {
-        let entries = [complete("stale", 1, 8, 3), complete("high", 1, 9, 2)];
+    fn later_snapshot_with_a_lower_index_blocks_the_choice_until_one_is_both_latest_and_highest() {
+        let mut entries = vec![complete("later", 1, 8, 3), complete("high", 1, 9, 2)];
+        assert_eq!(
+            chosen(&entries),
+            "holds later (taken 1970-01-01T03:00:00Z), whose index is lower than that of the earlier \
+             high (taken 1970-01-01T02:00:00Z), as after a rollback of the servers' disks: name the file to restore"
+        );
+        entries.push(complete("next", 1, 10, 4));
+        assert_eq!(chosen(&entries), "next");
+    }
+
+    #[test]
+    fn highest_index_wins_over_a_wrong_clock() {
+        let skewed = Label {
+            unix_ms: 2 * HOUR_MS + 1000,
+            ..label(1, 8, 2)
+        };
+        let from_the_future = Entry {
+            modified: time(HOUR_MS),
+            ..complete("future", 1, 7, 1000)
+        };
+        let entries = [
+            from_the_future,
+            entry("skewed", State::Complete(skewed)),
+            complete("high", 1, 9, 2),
+        ];
         assert_eq!(chosen(&entries), "high");
         assert_eq!(choose(&[]).err(), Some(NoNewest::Empty));
     }
@@ -148,16 +199,17 @@ mod tests {
 
     #[test]
     fn incomplete_file_blocks_the_choice_only_if_its_index_is_higher() {
-        for (index, wanted) in [
-            (8, "good"),
-            (9, "good"),
+        for (index, hour, wanted) in [
+            (8, 1, "good"),
+            (9, 3, "good"),
             (
                 10,
+                3,
                 "holds cut, which may be the newest snapshot, but it is incomplete or damaged: \
                  name the file to restore, such as good",
             ),
         ] {
-            let cut = entry("cut", State::WrongSize(label(1, index, 3)));
+            let cut = entry("cut", State::WrongSize(label(1, index, hour)));
             assert_eq!(chosen(&[cut, complete("good", 1, 9, 2)]), wanted);
         }
     }

@@ -85,7 +85,7 @@ fn row(entry: &Entry) -> Vec<String> {
     let cells = [
         Some(entry.name.clone()),
         entry.taken().map(|taken| format!("{taken:.0}")),
-        label.map(|label| label.index.to_string()),
+        entry.index().map(|index| index.to_string()),
         Some(super::inspect::readable(entry.size as usize)),
         Some(entry.is_encrypted.to_string()),
         label.and_then(|label| label.cluster).map(String::from),
@@ -101,7 +101,7 @@ fn as_json(entry: &Entry) -> Value {
         "Size": entry.size,
         "Taken": entry.taken(),
         "ClusterID": label.and_then(|label| label.cluster),
-        "Index": label.map(|label| label.index),
+        "Index": entry.index(),
         "Encrypted": entry.is_encrypted,
     });
     if let Some(problem) = entry.problem() {
