@@ -43,6 +43,12 @@ pub enum Error {
     /// A key was given in place of its file.
     #[error("a private key was given instead of a file name: give the file that holds the key")]
     KeyAsPath,
+    /// The key file is protected by a passphrase, or is a snapshot.
+    #[error(
+        "{} is an encrypted file: if it holds the private key, decrypt it with 'age --decrypt' first",
+        .0.display()
+    )]
+    EncryptedKeyFile(PathBuf),
     /// A line of a key file is neither a key nor a comment.
     #[error(
         "{}:{line} is not a private key of age: give a file with a line that starts with AGE-SECRET-KEY-",

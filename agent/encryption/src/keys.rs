@@ -14,9 +14,9 @@ use std::str::FromStr;
 
 use age::secrecy::ExposeSecret as _;
 use age::{pq, x25519};
-use agent_io::text_file;
+use agent_io::{bounded_file, text_file};
 
-use crate::Error;
+use crate::{Error, is_encrypted};
 
 /// Maximum number of recipients of a file. It keeps the header within [`crate::HEADER_BYTES_MAX`].
 pub const RECIPIENTS_MAX: usize = 16;
@@ -146,7 +146,7 @@ impl PrivateKeys {
             return Err(Error::KeyAsPath);
         }
 
-        let text = text_file::read(path)?;
+        let text = read_text(path)?;
         let mut keys: Vec<Box<dyn age::Identity + Send + Sync>> = Vec::new();
         for (at, line) in text.lines().map(str::trim).enumerate() {
             if let Ok(key) = line.parse::<x25519::Identity>() {
@@ -167,5 +167,17 @@ impl PrivateKeys {
 
     pub(crate) fn keys(&self) -> impl Iterator<Item = &dyn age::Identity> {
         self.0.iter().map(|key| &**key as &dyn age::Identity)
+    }
+}
+
+/// Reads a key file once, because it may be a pipe.
+fn read_text(path: &Path) -> Result<String, Error> {
+    let read = bounded_file::read_up_to(path, text_file::SIZE_MAX_BYTES);
+    let path = path.to_owned();
+    match read {
+        Ok(bytes) if is_encrypted(&bytes) => Err(Error::EncryptedKeyFile(path)),
+        Ok(bytes) => text_file::decode(bytes)
+            .map_err(|source| text_file::Error::NotText { path, source }.into()),
+        Err(source) => Err(text_file::Error::Read { path, source }.into()),
     }
 }

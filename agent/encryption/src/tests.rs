@@ -138,6 +138,8 @@ fn mistaken_keys_are_refused_without_printing_them() {
     let text = fs::read_to_string(&pair.path).unwrap();
     let private = text.lines().last().unwrap();
     fs::write(&pair.path, format!("# key\n{}", &private[..60])).unwrap();
+    let locked = pair.path.with_extension("age");
+    fs::write(&locked, pair.encrypt(text.as_bytes())).unwrap();
     let zero = "age1qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqq5cu47z";
     for (error, wanted) in [
         (Recipients::parse(&[zero]).err(), "whole key"),
@@ -145,6 +147,7 @@ fn mistaken_keys_are_refused_without_printing_them() {
         (Recipients::parse(&[&pair.public[..60]]).err(), "whole key"),
         (PrivateKeys::read(private.as_ref()).err(), "file name"),
         (PrivateKeys::read(&pair.path).err(), "key:2 is not"),
+        (PrivateKeys::read(&locked).err(), "'age --decrypt'"),
     ] {
         let said = error.unwrap().to_string();
         assert!(said.contains(wanted), "{said}");
