@@ -69,9 +69,7 @@ pub(super) fn check_rolling_change(before: &ConsulCluster, now: &ConsulCluster) 
 pub(super) fn check_change(before: &ConsulCluster, now: &ConsulCluster) -> Result<()> {
     let old = &before.spec;
     let new = &now.spec;
-    let status = before.status.as_ref();
-    let awaits_restore =
-        old.restore_from.is_some() && status.is_none_or(|status| status.restored.is_none());
+    let awaits_restore = super::snapshot::restore_file(before).is_some();
     let is_source_valid =
         awaits_restore || new.restore_from.is_none() || old.restore_from == new.restore_from;
     let fields = [

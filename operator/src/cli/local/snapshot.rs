@@ -62,23 +62,35 @@ fn leader(local: &Local, observed: &Observed) -> Result<Client> {
 
 /// Reads, decrypts and decodes a snapshot. Returns its metadata and its plain form.
 fn open(file: &Path, keys: Option<&PrivateKeys>) -> Result<(About, Bytes)> {
-    let bytes = decrypt(read_file(file)?, keys).map_err(|error| match error {
-        agent_backup::Error::NoPrivateKey => {
-            anyhow!("the snapshot is encrypted: give its private key with --private-key FILE")
-        }
-        other => other.into(),
-    })?;
-    Ok((decode(&bytes)?.0, bytes))
+    let read = || {
+        let bytes = decrypt(read_file(file)?, keys)?;
+        Ok((decode(&bytes)?.0, bytes))
+    };
+    read()
+        .map_err(|error| match error {
+            agent_backup::Error::NoPrivateKey => {
+                anyhow!("the snapshot is encrypted: give its private key with --private-key FILE")
+            }
+            other => other.into(),
+        })
+        .with_context(|| format!("spec.restoreFrom: {}", file.display()))
 }
 
-/// The file in `spec.restoreFrom`, if it has not been restored yet.
-fn restore_file(cluster: &ConsulCluster) -> Option<&Path> {
+/// The file in `spec.restoreFrom`, if its restore has not started yet.
+pub(super) fn restore_file(cluster: &ConsulCluster) -> Option<&Path> {
     let from = cluster.spec.restore_from.as_ref()?;
     let done = cluster.status.as_ref().and_then(|s| s.restored.as_ref());
     match (&from.file, &from.destination, done) {
         (Some(file), None, None) => Some(Path::new(file)),
         _ => None,
     }
+}
+
+/// Whether the cluster has a `spec.restoreFrom` whose restore has not completed.
+pub(super) fn lacks_data(cluster: &ConsulCluster) -> bool {
+    let status = cluster.status.as_ref();
+    let phase = status.and_then(|status| Some(status.restored.as_ref()?.phase));
+    cluster.spec.restore_from.is_some() && phase != Some(JobPhase::Completed)
 }
 
 /// Rejects an unreadable snapshot before any agent is started.
@@ -89,7 +101,7 @@ pub(super) fn check_restore_file(
     let Some(file) = restore_file(cluster) else {
         return Ok(());
     };
-    open(file, keys).with_context(|| format!("spec.restoreFrom: {}", file.display()))?;
+    open(file, keys)?;
     Ok(())
 }
 
@@ -102,8 +114,7 @@ pub(super) async fn restore_initial(
 ) -> Result<Option<String>> {
     let status = local.cluster().status.clone().unwrap_or_default();
     if let Some(restored) = &status.restored
-        && local.cluster().spec.restore_from.is_some()
-        && matches!(restored.phase, JobPhase::Running | JobPhase::Failed)
+        && lacks_data(local.cluster())
     {
         bail!(
             "spec.restoreFrom: the restore did not complete ({}): run `agent snapshot restore FILE` if the data is missing, and then \

@@ -12,10 +12,13 @@ use anyhow::Result;
 use k8s_openapi::jiff::Timestamp;
 
 use super::hints::{self, display_path, shell_path};
+use super::snapshot::{lacks_data, restore_file};
 use super::{ClusterSelector, advice, locate, progress};
 use crate::cli::Stalled;
 use agent_types::diagnosis;
-use operator_api::crd::{ConsulCluster, ConsulClusterStatus, MemberRole, Phase, condition};
+use operator_api::crd::{
+    ConsulCluster, ConsulClusterStatus, JobPhase, MemberRole, Phase, Restored, condition,
+};
 use operator_backup::initial_restore::{self, Debt};
 use operator_local::Local;
 use operator_local::cluster_dir::{ClusterDir, LOCK};
@@ -53,10 +56,15 @@ pub(super) async fn run(args: &Args) -> Result<()> {
     let observed = local.observe().await?;
     let step = plan(local.desired(), &observed);
     let mut status = current(&local, &observed, &step);
-    let is_idle = matches!(step, Step::Steady | Step::Hibernated { .. });
-    let is_abandoned = !is_idle && is_unlocked(local.cluster_dir().path());
-    if is_abandoned {
-        mark_abandoned(&mut status, &step);
+    let next = match &step {
+        Step::Steady if lacks_data(local.cluster()) => Some("restore spec.restoreFrom".to_owned()),
+        Step::Steady | Step::Hibernated { .. } => None,
+        other => Some(advice::step(other)),
+    };
+    let next = next.filter(|_| is_unlocked(local.cluster_dir().path()));
+    let is_abandoned = next.is_some();
+    if let Some(next) = &next {
+        mark_abandoned(&mut status, next);
     }
 
     let cluster = ConsulCluster {
@@ -102,7 +110,18 @@ pub(super) fn current(local: &Local, observed: &Observed, step: &Step) -> Consul
     let mut status =
         operator_plan::status::status(local.cluster(), local.desired(), observed, step, now);
     advice::reword(&mut status, step);
+
+    // `status.restored` records that the restore has started, so the wait for it shows only in the conditions.
+    let recorded = status.restored.clone();
+    if let Some(file) = restore_file(local.cluster()) {
+        status.restored = Some(Restored {
+            phase: JobPhase::Pending,
+            by: None,
+            message: Some(format!("{} is not restored yet", file.display())),
+        });
+    }
     initial_restore::qualify(local.cluster(), &mut status, &Debt::None, None, now);
+    status.restored = recorded;
     status
 }
 
@@ -117,11 +136,9 @@ fn is_unlocked(dir: &Path) -> bool {
 }
 
 /// Marks the status as stalled because no operator is running.
-fn mark_abandoned(status: &mut ConsulClusterStatus, step: &Step) {
-    let message = format!(
-        "no operator is running for this cluster; the next step would be: {}",
-        advice::step(step)
-    );
+fn mark_abandoned(status: &mut ConsulClusterStatus, next_step: &str) {
+    let message =
+        format!("no operator is running for this cluster; the next step would be: {next_step}");
     for found in &mut status.conditions {
         let value = match found.type_.as_str() {
             condition::STALLED => "True",

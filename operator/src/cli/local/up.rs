@@ -286,6 +286,8 @@ impl Up {
                             .await?
                     {
                         self.progress.step(&said);
+                        // Observe again, because the restore also replaces the autopilot configuration.
+                        continue;
                     }
                     self.report_steady(&observed);
                     if self.detach || self.wait_steady(interrupt).await {

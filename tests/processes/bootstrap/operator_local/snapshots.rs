@@ -1,8 +1,11 @@
 //! Snapshots without Kubernetes: a cluster is saved to a file, and a new cluster is restored from it, once.
 
-use tests::run;
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
 
-use super::local::{LocalCluster, path};
+use tests::{binary, run, source_path};
+
+use super::local::{LocalCluster, condition, path};
 
 #[test]
 fn a_new_cluster_restores_a_snapshot_file_once() {
@@ -55,6 +58,42 @@ fn a_new_cluster_restores_a_snapshot_file_once() {
 }
 
 #[test]
+fn a_cluster_is_not_ready_until_its_file_is_restored_and_the_file_can_be_corrected() {
+    let cluster = LocalCluster::new("{servers: 1}");
+    let restore_from = |file: &str| {
+        cluster.write(&format!("{{servers: 1, restoreFrom: {{file: {file}}}}}"));
+    };
+    let original = source_path("tests/data-dirs/0.7.0/state.snap");
+    let copy = cluster.folder.path().join("state.snap");
+    fs::copy(&original, &copy).expect("room");
+    restore_from(path(&copy));
+
+    // The file disappears after it was checked, when the first server starts.
+    let program = cluster.folder.path().join("agent");
+    let agent = binary("agent");
+    let script = format!(
+        "#!/bin/sh\nrm -f '{}'\nexec '{}' \"$@\"\n",
+        copy.display(),
+        agent.display()
+    );
+    fs::write(&program, script).expect("room");
+    fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).expect("the file");
+    let flags = ["--detach", "--agent", path(&program)];
+    let output = cluster.operator("up", &flags).failure();
+    assert!(output.contains("state.snap: No such file"), "{output}");
+    assert_eq!(condition(&cluster.status()["status"], "Ready"), "False");
+    let table = cluster.operator("status", &[]);
+    assert_eq!(table.code, Some(2), "{table:?}");
+    assert!(table.stdout.contains("No operator"), "{table:?}");
+
+    restore_from(path(&original));
+    let output = cluster.operator("up", &flags).success();
+    assert!(output.contains("restored to index "), "{output}");
+    cluster.wait_for("it is ready", |status| condition(status, "Ready") == "True");
+    cluster.operator("down", &[]).success();
+}
+
+#[test]
 fn an_invalid_snapshot_file_starts_no_agent() {
     let cluster = LocalCluster::new("{servers: 1}");
     let file = cluster.folder.path().join("state.snap");
@@ -65,7 +104,7 @@ fn an_invalid_snapshot_file_starts_no_agent() {
         output.contains("spec.restoreFrom") && output.contains("No such file"),
         "{output}"
     );
-    std::fs::write(&file, "something else").expect("written");
+    fs::write(&file, "something else").expect("written");
     let output = cluster.operator("up", &[]).failure();
     assert!(output.contains("this is not a snapshot"), "{output}");
     assert!(cluster.agents().is_empty());
