@@ -24,6 +24,8 @@ pub enum Error {
         "snapshots hold all tokens and the CA's private key: to encrypt them, give -recipient a public key from 'agent snapshot keygen', or else give -no-encryption"
     )]
     EncryptionNotChosen,
+    #[error("encryption is not configured, and {0} has no series of plain snapshots to continue")]
+    NoPlainSeries(String),
     #[error(
         "the snapshot is encrypted: give its private key with -private-key FILE, or on Kubernetes with privateKeySecret"
     )]
@@ -65,6 +67,11 @@ pub enum Error {
 }
 
 impl Error {
+    /// Whether S3 has no such object or bucket.
+    pub fn is_not_found_in_s3(&self) -> bool {
+        matches!(self, Self::S3(s3::Error::Refused { status, .. }) if *status == StatusCode::NOT_FOUND)
+    }
+
     /// Whether a read failed for a reason that may not apply to other files, such as a permission or an archived object.
     pub(crate) fn concerns_one_file(&self) -> bool {
         match self {

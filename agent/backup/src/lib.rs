@@ -19,7 +19,7 @@ pub use destination::Destination;
 pub use error::Error;
 pub use listing::{Entry, Listing, NoNewest, State, time};
 pub use location::{LeftOver, Location, Written, read_file};
-pub use retry::send_until_accepted;
+pub use retry::{send_until_accepted, was_not_applied};
 pub use storage::{Policy, SaveError, Storage};
 
 /// Runs slow work on a blocking thread, so that the snapshot agent can keep renewing its session.

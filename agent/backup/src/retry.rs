@@ -32,7 +32,7 @@ where
         let result = send().await;
         let not_done = match &result {
             Err(Error::Connect { .. }) => true,
-            Ok(response) => response.headers.contains_key("retry-after"),
+            Ok(response) => asks_for_retry(response),
             Err(_) => false,
         };
         let next = Instant::now() + PAUSE;
@@ -41,6 +41,18 @@ where
         }
         sleep_until(next).await;
     }
+}
+
+/// Whether the agent never got a request, or has refused it. After any other failure the result is unknown.
+pub fn was_not_applied(sent: &Result<Response, Error>) -> bool {
+    match sent {
+        Ok(response) => response.status.is_client_error() || asks_for_retry(response),
+        Err(error) => error.is_before_sending(),
+    }
+}
+
+fn asks_for_retry(response: &Response) -> bool {
+    response.headers.contains_key("retry-after")
 }
 
 #[cfg(test)]

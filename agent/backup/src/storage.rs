@@ -89,15 +89,12 @@ impl Storage {
 
     /// Whether snapshots are encrypted. Without a choice of the owner, the storage continues a series of plain snapshots, because
     /// backups that were running must not stop.
-    ///
-    /// # Errors
-    /// [`Error::EncryptionNotChosen`] if there is neither a choice nor such a series, or the destination cannot be read.
-    pub async fn encryption(&mut self) -> Result<Encryption, Error> {
+    async fn encryption(&mut self) -> Result<Encryption, Error> {
         if let Some(encryption) = &self.policy.encryption {
             return Ok(encryption.clone());
         }
         if !self.holds_plain_series().await? {
-            return Err(Error::EncryptionNotChosen);
+            return Err(Error::NoPlainSeries(self.place()));
         }
         Ok(self.policy.encryption.insert(Encryption::Disabled).clone())
     }

@@ -80,10 +80,16 @@ pub(super) async fn run(flags: Settings, line: &Line<'_>, io: &mut Io<'_>) -> Co
 
     let client = settings.api.client(io)?;
     let mut storage = settings.storage(io)?;
-    let warning = match settings.encryption.read()? {
-        Some(_) => None,
-        None => Some(check_without_choice(&mut storage, io).await?),
-    };
+
+    // Keep running without a choice. If no save is possible, the check then turns critical instead of disappearing.
+    let mut warning = None;
+    if settings.encryption.read()?.is_none() {
+        let advice = agent_backup::Error::EncryptionNotChosen;
+        let text = format!("Warning: encryption is not configured, although {advice}. {IN_A_FILE}");
+        log(io, &text);
+        warning = Some(text);
+    }
+
     let host = rustix::system::uname()
         .nodename()
         .to_string_lossy()
@@ -122,18 +128,6 @@ pub(super) async fn run(flags: Settings, line: &Line<'_>, io: &mut Io<'_>) -> Co
     // Cleanup is best effort: the session and the checks expire by themselves.
     let _ = timeout(STOP_TIME_MAX, stop).await;
     Ok(0)
-}
-
-/// Refuses to start a new series of snapshots without a choice of encryption. Otherwise logs a warning and returns it.
-async fn check_without_choice(storage: &mut Storage, io: &mut Io<'_>) -> Result<String, Failure> {
-    let refusal = agent_backup::Error::EncryptionNotChosen;
-    // Other errors must not end the process, because the storage may come back. Each save repeats the check until it passes.
-    if let Err(agent_backup::Error::EncryptionNotChosen) = storage.encryption().await {
-        return Err(Failure::Message(format!("Error: {refusal}. {IN_A_FILE}")));
-    }
-    let warning = format!("Warning: nothing is encrypted, but {refusal}. {IN_A_FILE}");
-    log(io, &warning);
-    Ok(warning)
 }
 
 impl SnapshotAgent {
@@ -205,11 +199,14 @@ impl SnapshotAgent {
                 Ok(_) | Err(SaveError::Rotation { .. }) => 0,
             };
             let is_stored = !matches!(result, Err(SaveError::NotStored(_)));
-            let (status, output) = match (result, &self.warning) {
-                (Ok(said), None) => ("passing", said),
-                (Ok(said), Some(warning)) => ("warning", format!("{said}. {warning}")),
-                (Err(why), _) => ("critical", format!("Error saving snapshot: {why}")),
+            let (status, mut output) = match result {
+                Ok(said) if self.warning.is_some() => ("warning", said),
+                Ok(said) => ("passing", said),
+                Err(why) => ("critical", format!("Error saving snapshot: {why}")),
             };
+            if let Some(warning) = &self.warning {
+                output = format!("{output}. {warning}");
+            }
             self.report(status, &output, io).await;
             if is_stored {
                 sleep(interval).await;

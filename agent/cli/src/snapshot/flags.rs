@@ -112,11 +112,6 @@ impl ServerEncryptionFlags {
 }
 
 impl EncryptionFlags {
-    /// Whether any of the flags is given.
-    pub(super) fn are_given(&self) -> bool {
-        !self.recipient.is_empty() || self.no_encryption.is_some()
-    }
-
     /// The choice that the flags make, if any.
     pub(super) fn read(&self) -> Result<Option<Encryption>, Failure> {
         match (&self.recipient[..], on(self.no_encryption)) {

@@ -11,7 +11,9 @@ use super::{KeyFlags, LEFT_OUT, OPENING, S3_HELP, S3Flags, list, one_file, retri
 use crate::api::{ApiFlags, ServerFlags};
 use crate::ignored::{self, Rule};
 use crate::{CommandResult, Failure, Io, Line, escape, flags};
-use agent_backup::{Destination, Listing, Location, decode, decrypt, send_until_accepted, sha256};
+use agent_backup::{
+    Destination, Listing, Location, decode, decrypt, send_until_accepted, sha256, was_not_applied,
+};
 use agent_client::api::{self, Request};
 use agent_client::{Client, Response};
 use agent_consul_snapshot::{SERVER_MEMORY_VARIABLE, lack_of_memory, unwrap_own};
@@ -107,7 +109,14 @@ async fn prepare(flags: &Flags, io: &mut Io<'_>) -> Result<Prepared, Failure> {
         Some(_) => location.read_any().await,
         None => location.read().await,
     };
-    let file = file.map_err(Failure::because(OPENING))?;
+    let file = file.map_err(|error| {
+        // A Job names a destination in another way.
+        if error.is_not_found_in_s3() && flags.report.is_none() {
+            let advice = format!("If this is a prefix, give {location}/");
+            return Failure::Message(format!("{OPENING}: {error}. {advice}"));
+        }
+        Failure::because(OPENING)(error)
+    })?;
 
     let size = file.len();
     let found = sha256(&file);
@@ -178,16 +187,6 @@ async fn locate(flags: &Flags, io: &mut Io<'_>) -> Result<Location, Failure> {
     let name = escape::line(&newest.name);
     writeln!(io.out, "The newest snapshot is {name}{age}")?;
     Ok(destination.location(&newest.name))
-}
-
-/// Whether the agent never got the request, or has refused it. After any other failure the result is unknown.
-fn was_not_applied(sent: &Result<Response, agent_client::Error>) -> bool {
-    match sent {
-        Ok(response) => {
-            response.status.is_client_error() || response.headers.contains_key("retry-after")
-        }
-        Err(error) => error.is_before_sending(),
-    }
 }
 
 /// Prints and reports a successful restore.

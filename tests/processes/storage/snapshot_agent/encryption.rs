@@ -20,12 +20,17 @@ fn without_a_choice_of_encryption_only_a_plain_series_is_continued() {
         assert!(said.contains("or else give -no-encryption"), "{said}");
     };
     is_refused();
+    // A process that ended would leave no check to alert on.
+    let mut refusing = start(agent, &[&path]);
+    wait_for_check(agent, "critical", "encryption { disabled = true }");
+    refusing.signal(Signal::TERM);
+    refusing.wait();
     assert_eq!(snapshots(&directory), [""; 0]);
 
     once(&["-no-encryption"]).success();
     agent.put("/v1/kv/a", "changed");
     let mut earlier = start(agent, &[&path]);
-    earlier.wait_for_line("Warning: nothing is encrypted");
+    earlier.wait_for_line("Warning: encryption is not configured");
     wait_for_check(agent, "warning", "-no-encryption");
     earlier.signal(Signal::TERM);
     earlier.wait();
@@ -50,7 +55,7 @@ fn without_a_choice_of_encryption_only_a_plain_series_is_continued() {
         ];
         tests::run("agent", &arguments).code == Some(0)
     };
-    once(&[&file]).success();
+    once(&[&file, "-no-encryption=false"]).success();
     assert_eq!([&former, &current].map(can_read_newest), [true, false]);
     once(&[&file, &current.recipient]).success();
     assert_eq!([&former, &current].map(can_read_newest), [false, true]);

@@ -128,6 +128,8 @@ fn restore_does_not_guess_which_snapshot_is_the_newest() {
         assert_eq!(report["Unchanged"], true);
     };
     refuses("s3://keep/nightly/ holds no snapshot");
+    let said = fixture.snapshot(&["restore", "s3://keep/weekly"]).failure();
+    assert!(said.contains("give s3://keep/weekly/"), "{said}");
 
     for name in ["old", "new"] {
         agent.put("/v1/kv/a", name);

@@ -212,7 +212,7 @@ impl Settings {
         all.retain(|flag| !flag.ends_with('=') || flag.matches('=').count() > 1);
         let mut settings: Self = flags::parse(&[&all, args].concat())?;
         // The flags replace the files' choice as a whole. Otherwise a former recipient in a file could still read new snapshots.
-        if self.encryption.are_given() {
+        if self.encryption.read()?.is_some() {
             settings.encryption = self.encryption;
         }
         if settings.aws_s3_bucket.is_some()
