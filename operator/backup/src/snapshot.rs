@@ -253,7 +253,7 @@ fn create(input: &Input<'_>, status: &mut ConsulSnapshotStatus) -> Result<JobAct
 
     let cluster = ready_for_jobs(&spec.cluster, input.cluster, input.foreign_service.as_ref())?;
     // In both cases, this snapshot would become the newest one of its destination, and be restored instead of the lost data.
-    if initial_restore::is_open(cluster) || initial_restore::missing_source(cluster).is_some() {
+    if initial_restore::is_open(cluster) {
         let text = format!(
             "the cluster \"{}\" waits for its spec.restoreFrom",
             spec.cluster

@@ -762,7 +762,7 @@ async fn an_oom_killed_snapshot_pod_is_reported() {
 }
 
 #[tokio::test]
-async fn no_snapshot_is_taken_while_the_initial_restore_is_incomplete() {
+async fn snapshots_wait_for_the_initial_restore_and_expire_none_after_its_failure() {
     let scene = Scene::new(json!({"servers": 1})).await;
     scene.make("ConsulSnapshotSchedule", "nightly", nightly(1));
     scene.pass(60);
@@ -779,12 +779,6 @@ async fn no_snapshot_is_taken_while_the_initial_restore_is_incomplete() {
     let name = "nightly-20261123-140000";
     scene.platform.world().edit("consulsnapshots", name)["metadata"]["creationTimestamp"] =
         json!("2026-11-23T14:00:00Z");
-    assert_eq!(
-        condition(&scene.snapshot(name).await, "Reconciling"),
-        "True ClusterRestoring"
-    );
-    scene.platform.world().edit("consulclusters", "demo")["status"]["restored"] =
-        json!({"phase": "Failed"});
     scene.make(
         "ConsulSnapshot",
         "by-hand",
@@ -796,8 +790,11 @@ async fn no_snapshot_is_taken_while_the_initial_restore_is_incomplete() {
     }
     assert_eq!(scene.names("jobs"), [""; 0]);
 
-    scene.platform.world().change("restoreFrom", Value::Null);
+    // Release 0.7.0 gave a restore up, and its cluster serves applications.
+    scene.platform.world().edit("consulclusters", "demo")["status"]["restored"] =
+        json!({"phase": "Failed"});
     assert_eq!(scene.snapshot(name).await["phase"], "Running");
+    assert!(!scene.arguments().concat().contains("-delete="));
 }
 
 #[tokio::test]
