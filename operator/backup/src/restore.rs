@@ -249,7 +249,7 @@ fn create(
     input: &Input<'_>,
     status: &mut ConsulRestoreStatus,
 ) -> Result<Box<Manifest<Job>>, Summary> {
-    check_permitted(input)?;
+    check_permitted(input, status)?;
     retry::check_due(input, status)?;
 
     let source = source::find(input).map_err(|error| match error {
@@ -311,12 +311,18 @@ fn create(
 }
 
 /// Fails if this resource may not run a Job, whatever its source is.
-fn check_permitted(input: &Input<'_>) -> Result<(), Summary> {
+fn check_permitted(input: &Input<'_>, status: &ConsulRestoreStatus) -> Result<(), Summary> {
     if input.job == JobStatus::Foreign {
         return Err(foreign_job(&job_owner(input.restore)));
     }
     if input.is_withdrawn() {
         return Err(summary(JobPhase::Failed, "Superseded", NOT_OWED));
+    }
+    if let Some(retry) = retry::current(input, status)
+        && let Some(why) = deleted_since(input, Some(&retry.since))
+    {
+        let text = format!("nothing was restored, and {why}");
+        return Err(summary(JobPhase::Failed, "Superseded", text));
     }
     // A cluster that owes its restore has no data to lose, and creates the resource again after a failure.
     match once::unconfirmed(input.restore, input.started, later_restore(input)) {
@@ -371,14 +377,17 @@ fn later_restore<'a>(input: &Input<'a>) -> Option<&'a str> {
     later?.metadata.name.as_deref()
 }
 
+/// A message if the cluster that existed at this time is gone, even if another one has its name.
+fn deleted_since(input: &Input<'_>, time: Option<&Time>) -> Option<String> {
+    let is_newer = |cluster: &ConsulCluster| cluster.metadata.creation_timestamp.as_ref() > time;
+    let message = || format!("the cluster \"{}\" was deleted", input.restore.spec.cluster);
+    input.cluster.is_none_or(is_newer).then(message)
+}
+
 /// Why a started Job must be cancelled.
 fn superseded(input: &Input<'_>, started: Option<&Time>) -> Option<String> {
-    let is_newer = |cluster: &ConsulCluster| cluster.metadata.creation_timestamp.as_ref() > started;
-    if input.cluster.is_none_or(is_newer) {
-        return Some(format!(
-            "the cluster \"{}\" was deleted",
-            input.restore.spec.cluster
-        ));
+    if let Some(why) = deleted_since(input, started) {
+        return Some(why);
     }
     if input.is_withdrawn() {
         return Some(NOT_OWED.to_owned());

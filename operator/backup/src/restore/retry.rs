@@ -53,7 +53,10 @@ pub(super) fn note_obstacle(
     status: &mut ConsulRestoreStatus,
     obstacle: Summary,
 ) -> Summary {
-    record(input, status, &obstacle.message);
+    // A restore may be created before its cluster, and the attempts belong to one cluster.
+    if input.cluster.is_some() {
+        record(input, status, &obstacle.message);
+    }
     obstacle
 }
 

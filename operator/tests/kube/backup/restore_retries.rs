@@ -116,6 +116,27 @@ async fn attempts_on_a_running_cluster_end_at_the_time_limit_until_the_source_is
 }
 
 #[tokio::test]
+async fn attempts_end_when_their_cluster_is_deleted() {
+    for is_recreated in [false, true] {
+        let scene = scene(json!({"destination": claim()})).await;
+        fail(&scene, "back").await;
+        scene.pass(1);
+        {
+            let mut world = scene.platform.world();
+            if is_recreated {
+                let now = json!(world.now);
+                world.edit("consulclusters", "demo")["metadata"]["creationTimestamp"] = now;
+            } else {
+                world.remove("consulclusters", "demo");
+            }
+        }
+        let status = reconcile(&scene, "back").await;
+        assert_eq!(condition(&status, "Stalled"), "True Superseded");
+        assert_eq!(status["phase"], "Failed");
+    }
+}
+
+#[tokio::test]
 async fn a_missing_claim_creates_no_job_and_is_awaited_only_until_the_time_limit() {
     for (minutes, phase) in [(59, "Running"), (61, "Pending")] {
         let scene = scene(json!({"destination": {"pvc": {"claimName": "late"}}})).await;
