@@ -166,7 +166,7 @@ async fn job_for(context: &KubeContext, args: &ListArgs) -> anyhow::Result<Box<M
         suspended: false,
     });
     let Ok(mut job) = job else {
-        bail!("found neither a server nor the operator, which name the agent's image: add --image");
+        bail!("found no server and no single operator that names the agent's image: add --image");
     };
     job.typed
         .spec
@@ -303,6 +303,22 @@ mod tests {
             assert_eq!(pod["securityContext"]["runAsUser"], user);
             assert_eq!(job["spec"]["ttlSecondsAfterFinished"], KEPT_SECONDS);
         }
+    }
+
+    #[tokio::test]
+    async fn a_pod_of_another_team_does_not_choose_the_image_that_gets_the_credentials() {
+        let pod = |namespace: &str, created: &str| {
+            let env = json!([{"name": "OPERATOR_AGENT_IMAGE", "value": namespace}]);
+            let metadata =
+                json!({"name": "a", "namespace": namespace, "creationTimestamp": created});
+            json!({"metadata": metadata, "spec": {"containers": [{"env": env}]}})
+        };
+        let pods = json!([
+            pod("operators", "2026-01-01T00:00:00Z"),
+            pod("team", "2026-02-01T00:00:00Z"),
+        ]);
+        let error = job_of("--s3 keep", "apps", pods).await.unwrap_err();
+        assert!(error.to_string().contains("--image"), "{error}");
     }
 
     #[tokio::test]

@@ -44,9 +44,13 @@ impl Collector<'_> {
     }
 }
 
-/// The operator's `--agent-image`, if the user may read its pods.
+/// The operator's `--agent-image`, if the user may read its pods and they are all in one namespace.
 pub(crate) async fn operator_agent_image(context: &KubeContext) -> Option<String> {
     let pods = operator_pods(context, None).await.ok()?;
+    // Anybody can give a pod the operator's label, and the image will run with the credentials of the backups.
+    if strings(&pods, "/metadata/namespace").len() > 1 {
+        return None;
+    }
     let newest = pods
         .iter()
         .max_by_key(|pod| pod["metadata"]["creationTimestamp"].as_str())?;
