@@ -6,6 +6,7 @@ pub mod client;
 pub mod diff;
 mod error;
 mod issuer;
+pub mod listing;
 pub mod object;
 pub mod ownership;
 pub mod pod_status;

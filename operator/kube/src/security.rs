@@ -7,6 +7,7 @@ use k8s_openapi::api::core::v1::{Pod, Secret};
 use serde_json::Value;
 
 use super::agents::{AgentCredentials, AgentError, Agents, Target};
+use super::listing::parse_wanted;
 use super::targets::{ready_servers, recorded_leader};
 use super::{Error, Shared, names, pod_status};
 use operator_api::crd::{ConsulCluster, Stage, condition};
@@ -131,13 +132,18 @@ pub async fn foreign_token_removals(
     }
 
     let management = Some(secrets.tokens.management.as_str());
-    let read = async |request: Request<Value>| {
-        let response = Box::pin(agents.call(leader, request, management)).await?;
-        serde_json::from_str::<Value>(&response).map_err(|error| leader.error(error))
+    let call = |request: Request<Value>| Box::pin(agents.call(leader, request, management));
+    let read = async |request| {
+        serde_json::from_str::<Value>(&call(request).await?).map_err(|error| leader.error(error))
     };
+
+    let policies = read(acl::list(acl::Kind::Policy)).await?;
+    let tokens = parse_wanted(&call(acl::list(acl::Kind::Token)).await?, |token| {
+        foreign_tokens::is_relevant(token, secrets, &policies)
+    });
     let listing = AclListing {
-        tokens: read(acl::list(acl::Kind::Token)).await?,
-        policies: read(acl::list(acl::Kind::Policy)).await?,
+        tokens: tokens.map_err(|error| leader.error(error))?.into(),
+        policies,
         replication: read(acl::replication()).await?,
     };
     Ok(foreign_tokens::removals(cluster, secrets, &listing))

@@ -71,7 +71,7 @@ impl Needs {
             security: security || is_owed,
             management_tokens: (is_rotated && has_task(Task::RevokeFormerTokens))
                 || (enforces_acls && has_task(Task::Secure(Scope::All))),
-            // A copy keeps all tokens, even if it finishes before the agents' token is created.
+            // `bootstrap.from` copies a cluster that is still in use, so none of its tokens is removed.
             foreign_tokens: has_task(Task::RevokeFormerTokens)
                 && !data_copy::is_open(&snapshot.cluster),
             node_agent_settings: has_task(Task::ReloadNodeAgents),

@@ -6,10 +6,14 @@ use serde_json::{Value, json};
 
 use super::Worker;
 use super::reconcile::Interruption;
+use operator_api::agent::api::acl;
 use operator_api::crd::ConsulCluster;
-use operator_consul_objects::{BINDING_RULES, Declared, Request, answer_to_read, answer_to_write};
+use operator_consul_objects::{
+    BINDING_RULES, Declared, Request, answer_to_read, answer_to_write, has_owner,
+};
 use operator_kube::Error;
 use operator_kube::agents::Connection;
+use operator_kube::listing::parse_wanted;
 
 /// A connection to the cluster of a resource.
 pub(super) struct Consul<'a> {
@@ -56,6 +60,15 @@ impl<'a> Consul<'a> {
     pub(super) async fn get(&self, request: Request<Value>) -> Result<Option<Value>, Interruption> {
         let (status, body) = self.connection.exchange(request).await?;
         answer_to_read(status, &body).map_err(Interruption::Consul)
+    }
+
+    /// The tokens of resources and operators.
+    pub(super) async fn owned_tokens(&self) -> Result<Vec<Value>, Interruption> {
+        let request = acl::list(acl::Kind::Token);
+        let (status, body) = self.connection.exchange::<Value>(request).await?;
+        // Unlike for a single object, no refusal means absence.
+        answer_to_write(status, &body).map_err(Interruption::Consul)?;
+        Ok(parse_wanted(&body, has_owner)?)
     }
 
     /// Sends a write or a deletion.

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use futures::lock::Mutex;
 use k8s_openapi::jiff::Timestamp;
 use kube::Api;
 use kube::api::DynamicObject;
@@ -49,6 +50,8 @@ pub struct Worker {
     connections: Recent<Connection>,
     claims: Recent<Vec<Claim>>,
     tokens: Recent<Vec<Value>>,
+    /// Held while tokens are listed, so that only one long response is in memory.
+    listing_lock: Mutex<()>,
 }
 
 /// Runs the controllers until `shutdown` completes. Watches `namespace`, or all namespaces if it is `None`.
@@ -105,6 +108,7 @@ impl Worker {
             connections: Recent::default(),
             claims: Recent::default(),
             tokens: Recent::default(),
+            listing_lock: Mutex::default(),
         }
     }
 

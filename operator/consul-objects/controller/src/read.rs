@@ -11,9 +11,8 @@ use serde_json::Value;
 use super::Worker;
 use super::consul::Consul;
 use super::reconcile::Interruption;
-use operator_api::agent::api::acl;
 use operator_api::crd::{ConsulCluster, condition};
-use operator_consul_objects::{Claim, Declared, Issuer, ObjectKind, Observed, has_owner};
+use operator_consul_objects::{Claim, Declared, Issuer, ObjectKind, Observed};
 use operator_kube::agents::Connection;
 use operator_kube::{Error, find_server};
 use operator_runtime::removal;
@@ -151,14 +150,13 @@ impl Worker {
     ) -> Result<Arc<Vec<Value>>, Interruption> {
         let namespace = &declared.namespace;
         let cluster = &declared.content.cluster;
+        let _only_one = self.listing_lock.lock().await;
         self.tokens.expire(namespace, cluster, now);
         if let Some(tokens) = self.tokens.get(namespace, cluster, now) {
             return Ok(tokens);
         }
 
-        let listed = consul.get(acl::list(acl::Kind::Token)).await?;
-        let mut tokens: Vec<Value> = serde_json::from_value(listed.unwrap_or_default())?;
-        tokens.retain(has_owner);
+        let tokens = consul.owned_tokens().await?;
         Ok(self.tokens.insert(namespace, cluster, now, tokens))
     }
 

@@ -23,7 +23,7 @@ pub const SYNC_TOKEN: (&str, &str) = ("Catalog sync ", ", managed by the operato
 
 /// The leader's responses from which foreign tokens are identified.
 pub struct AclListing {
-    /// The response of `/v1/acl/tokens`.
+    /// The response of `/v1/acl/tokens`, or its [relevant](is_relevant) tokens.
     pub tokens: Value,
     /// The response of `/v1/acl/policies`.
     pub policies: Value,
@@ -110,6 +110,11 @@ pub fn removals(
     let unmarked = management.filter(|token| token.purpose == Purpose::Initial);
     changes.extend(unmarked.map(|token| TokenOp::MarkOwn(token.accessor.to_owned())));
     changes
+}
+
+/// Whether a listed token has a bearing on the [`removals`].
+pub fn is_relevant(token: &Value, secrets: &ClusterSecrets, policies: &Value) -> bool {
+    token["SecretID"] == secrets.tokens.agent || Candidate::read(token, policies).is_some()
 }
 
 /// Whether these [`removals`] include a foreign token.
