@@ -11,7 +11,7 @@ use super::job::short;
 use operator_api::crd::{ConsulCluster, JobPhase, RestoreSource, Restored};
 
 pub use attempt::{Action, Attempts, Decision, Input, decide};
-pub use debt::{Debt, MARK, OWED, SKIPPED, is_marked_owed};
+pub use debt::{Debt, MARK, OWED, REUSED, SKIPPED, is_marked_owed};
 pub use status::qualify;
 
 /// Whether the cluster waits for its restore, according to its spec and status.

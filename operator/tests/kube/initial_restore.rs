@@ -161,6 +161,39 @@ async fn a_completed_restore_is_not_repeated_whatever_is_deleted() {
     assert_eq!(names(&scene.platform.world(), "consulrestores"), [""; 0]);
 }
 
+/// The namespace is lost, and its retained volumes are bound to the new claims.
+#[tokio::test]
+async fn a_new_claim_whose_volume_has_data_is_not_overwritten() {
+    for servers in [1, 3] {
+        let mut scene = Scene::new(json!({"servers": servers}), RIGHT);
+        scene.until_ready().await;
+        recreate(&mut scene.platform.world(), source(RIGHT));
+        scene.remove_all("pods");
+        scene.remove_all("persistentvolumeclaims");
+        scene.platform.world().forget_formed_unless(false);
+        scene
+            .until(|world| {
+                let message = &world.cluster()["status"]["restored"]["message"];
+                message.to_string().contains("already had the data")
+            })
+            .await;
+        // One of three servers has no quorum.
+        if servers == 3 {
+            continue;
+        }
+
+        // The claim remembers the evidence for a later resource.
+        let is_formed = |world: &World| world.condition("Bootstrapped").starts_with("True");
+        scene.until(is_formed).await;
+        recreate(&mut scene.platform.world(), source(RIGHT));
+        scene.until_stalled("already had the data").await;
+        scene.rounds(QUIET_ROUNDS).await;
+        assert!(!has_endpoints(&scene.platform.world(), "demo"));
+        scene.restores.skip();
+        assert_eq!(scene.until_ready().await, 1);
+    }
+}
+
 #[tokio::test]
 async fn without_its_source_a_cluster_waits_for_a_source_or_a_confirmation() {
     for is_recreated in [false, true] {
@@ -305,4 +338,18 @@ async fn a_restore_that_failed_or_was_given_up_under_release_0_7_never_runs() {
         assert!(has_endpoints(&world, "demo"), "{phase}");
         assert_eq!(names(&world, "consulrestores"), [""; 0]);
     }
+}
+
+/// Applications may have used such a cluster for months.
+#[tokio::test]
+async fn a_cluster_whose_restore_was_stalled_under_release_0_7_stays_reachable() {
+    let scene = &mut Scene::with_typo(json!({"servers": 1})).await;
+    scene.as_of_release_0_7("Pending");
+    for _ in 0..3 {
+        scene.runner.round().await;
+        assert!(has_endpoints(&scene.platform.world(), "demo"));
+    }
+    assert_eq!(scene.restored()["phase"], "Failed");
+    let stalled = scene.platform.world().condition("Stalled");
+    assert!(stalled.contains("remove the field"), "{stalled}");
 }

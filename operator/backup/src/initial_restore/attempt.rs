@@ -41,6 +41,8 @@ pub struct Input<'a> {
     pub attempts: Result<&'a Attempts, String>,
     /// Whether its bootstrap is complete.
     pub is_bootstrapped: bool,
+    /// Whether its volumes already had the data of a cluster, although their claims were new.
+    pub has_reused_volumes: bool,
     /// Whether the leader knows the tokens of the agents, or ACLs are disabled. Must be newer than `attempts`.
     pub has_tokens: bool,
     /// Current time.
@@ -83,6 +85,10 @@ pub fn decide(input: &Input<'_>) -> Option<Decision> {
         Debt::Settling(result) => settle(result),
         Debt::Settled(result) => progress(JobPhase::Completed, result),
         Debt::Waived(why) => progress(JobPhase::Completed, why),
+        Debt::Abandoned => progress(
+            JobPhase::Failed,
+            "the restore had not started when the operator was upgraded",
+        ),
     };
 
     let earlier = recorded(input.cluster).and_then(|restored| restored.by.clone());
@@ -95,7 +101,7 @@ fn next(input: &Input<'_>, attempts: &Attempts) -> Decision {
     let annotations = cluster.metadata.annotations.as_ref();
     let confirmation = annotations.and_then(|all| all.get(SKIP));
     let is_skipped = confirmation.is_some_and(|value| value == short_uid(cluster));
-    let source = if is_skipped {
+    let source = if is_skipped || input.has_reused_volumes {
         None
     } else {
         cluster.spec.restore_from.as_ref()
@@ -114,6 +120,14 @@ fn next(input: &Input<'_>, attempts: &Attempts) -> Decision {
     }
 
     match source {
+        // The earlier cluster may have served, or may have owed its restore too. Only a person knows which.
+        None if !is_skipped && input.has_reused_volumes => Decision {
+            stall: Some(FAILED),
+            ..pending(&format!(
+                "the volumes already had the data of a cluster, which may be newer than the snapshot: keep that data or replace it with a ConsulRestore, and then open the cluster with: {}",
+                skip_command(cluster)
+            ))
+        },
         None if !is_skipped => Decision {
             stall: Some("RestoreSourceMissing"),
             ..pending(&format!(
@@ -238,10 +252,15 @@ fn is_older(time: Option<&Time>, age: Duration, now: Timestamp) -> bool {
 }
 
 fn skip_advice(cluster: &ConsulCluster) -> String {
+    let command = skip_command(cluster);
+    format!("accept a cluster without the snapshot's data with: {command}")
+}
+
+fn skip_command(cluster: &ConsulCluster) -> String {
     let name = cluster.metadata.name.as_deref().unwrap_or_default();
     let namespace = cluster.metadata.namespace.as_deref().unwrap_or_default();
     format!(
-        "accept a cluster without the snapshot's data with: kubectl --namespace {namespace} annotate --overwrite consulcluster {name} {SKIP}={}",
+        "kubectl --namespace {namespace} annotate --overwrite consulcluster {name} {SKIP}={}",
         short_uid(cluster)
     )
 }

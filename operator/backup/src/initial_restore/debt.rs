@@ -7,6 +7,7 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use super::recorded;
+use super::status::FAILED;
 use operator_api::crd::{ConsulCluster, condition};
 
 /// Annotation of the servers' volume claims, or of the pod of an ephemeral server: [`OWED`], or the result of the restore.
@@ -14,6 +15,9 @@ pub const MARK: &str = "consulcluster.dev/initial-restore";
 
 /// Value of [`MARK`] while the restore is owed.
 pub const OWED: &str = "owed";
+
+/// Annotation beside [`MARK`]: the claim was new, but its volume already had the data of a cluster.
+pub const REUSED: &str = "consulcluster.dev/reused-volume";
 
 /// The result of a restore that would have overwritten data.
 pub const SKIPPED: &str = "skipped: the servers already had data";
@@ -36,6 +40,8 @@ pub enum Debt {
     Settled(String),
     /// The cluster keeps its data without a restore, for this reason.
     Waived(&'static str),
+    /// The restore was stalled under release 0.7.0, which let applications in. They may depend on the cluster by now.
+    Abandoned,
 }
 
 impl Debt {
@@ -60,6 +66,9 @@ impl Debt {
 
         let has_condition = status
             .is_some_and(|status| condition::is_true(&status.conditions, condition::RESTORE_OWED));
+        let is_stalled = status
+            .and_then(|status| status.condition(condition::STALLED))
+            .is_some_and(|stalled| stalled.status == "True" && stalled.reason == FAILED);
         let mut marks = holders.iter().filter_map(|holder| mark(holder));
         match marks.find(|mark| *mark != OWED) {
             Some(result) if is_marked => Debt::Settling(result.to_owned()),
@@ -70,7 +79,13 @@ impl Debt {
                 may_have_data: !holders.is_empty(),
             },
             // Release 0.7.0 has neither record, and takes the removal of the field as the end of the restore.
-            None if bootstraps && restored.is_some() && has_source => Debt::Owed,
+            None if bootstraps && restored.is_some() && has_source => {
+                if is_stalled {
+                    Debt::Abandoned
+                } else {
+                    Debt::Owed
+                }
+            }
             _ if !has_source => Debt::Waived("skipped: spec.restoreFrom was removed"),
             _ => Debt::Waived(SKIPPED),
         }
@@ -79,7 +94,7 @@ impl Debt {
     /// Whether applications must be kept out.
     pub fn closes_cluster(&self) -> bool {
         match self {
-            Debt::None | Debt::Waived(_) => false,
+            Debt::None | Debt::Waived(_) | Debt::Abandoned => false,
             Debt::Undecided { may_have_data } => !may_have_data,
             Debt::Owed | Debt::Settling(_) | Debt::Settled(_) => true,
         }

@@ -1,5 +1,7 @@
 //! The writes for `spec.restoreFrom`: the marks of the data, and the ConsulRestore.
 
+use std::collections::BTreeMap;
+
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::json;
 
@@ -8,7 +10,10 @@ use crate::objects::Kind;
 use crate::snapshot::TokenState;
 use operator_api::crd::{Stage, condition};
 use operator_apply::Write;
-use operator_backup::initial_restore::{self, Action, Attempts, Debt, Decision, Input, MARK, OWED};
+use operator_backup::initial_restore::{
+    self, Action, Attempts, Debt, Decision, Input, MARK, OWED, REUSED,
+};
+use operator_plan::observe::BootstrapState;
 use operator_plan::security;
 
 /// The next action, and the progress of the restore. `None` if no restore is pending.
@@ -33,6 +38,7 @@ pub(super) fn decide(context: &Context<'_>) -> Option<Decision> {
         debt: &context.facts.debt,
         attempts: attempts(context),
         is_bootstrapped: condition::is_true(&status.conditions, condition::BOOTSTRAPPED),
+        has_reused_volumes: has_reused_volumes(context),
         has_tokens: knows_tokens || security::stages(cluster).acl == Stage::Disabled,
         now: snapshot.now,
     })
@@ -47,15 +53,19 @@ pub(super) fn mark(context: &Context<'_>, decision: Option<&Decision>) -> Vec<Ta
         _ => return Vec::new(),
     };
 
-    let has_value = |holder: &ObjectMeta| {
-        let found = holder.annotations.as_ref().and_then(|all| all.get(MARK));
-        found.is_some_and(|found| found == value)
+    let mut notes = BTreeMap::from([(MARK, value)]);
+    if has_reused_volumes(context) {
+        notes.insert(REUSED, "true");
+    }
+    let has_notes = |holder: &ObjectMeta| {
+        let mut wanted = notes.iter();
+        wanted.all(|(key, note)| annotation(holder, key) == Some(note))
     };
-    let patch = json!({"metadata": {"annotations": {MARK: value}}});
+    let patch = json!({"metadata": {"annotations": notes}});
     let (kind, holders) = context.objects.data_holders(context.cluster);
     holders
         .into_iter()
-        .filter(|holder| !has_value(holder))
+        .filter(|holder| !has_notes(holder))
         .map(|holder| Task::new(Purpose::Object, [Write::patch(kind, holder, patch.clone())]))
         .collect()
 }
@@ -80,4 +90,31 @@ fn attempts<'a>(context: &Context<'a>) -> Result<&'a Attempts, String> {
         owned.map_err(|error| error.to_string())?;
     }
     Ok(attempts)
+}
+
+/// Whether a new claim was bound to a volume that has the data of a cluster, such as a retained volume of a lost namespace. The
+/// evidence exists only until the cluster ID is recorded, so the claims keep it.
+fn has_reused_volumes(context: &Context<'_>) -> bool {
+    let (_, holders) = context.objects.data_holders(context.cluster);
+    if holders
+        .iter()
+        .any(|holder| annotation(holder, REUSED).is_some())
+    {
+        return true;
+    }
+    if !matches!(context.observed.bootstrap, BootstrapState::Reserved(_)) {
+        return false;
+    }
+
+    let snapshot = context.snapshot;
+    let mut servers = snapshot.answers.values();
+    let has_unknown_peers = servers.any(|answers| answers.peers.len() > holders.len());
+    // The operator creates the agents' policy only after the bootstrap. A secondary datacenter replicates that of its primary.
+    let security = snapshot.details.security.as_ref();
+    let has_policy = security.is_some_and(|answers| answers.tokens[0] != TokenState::Missing);
+    has_unknown_peers || (has_policy && context.desired.secondary_of.is_none())
+}
+
+fn annotation<'a>(holder: &'a ObjectMeta, key: &str) -> Option<&'a str> {
+    holder.annotations.as_ref()?.get(key).map(String::as_str)
 }
