@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::fake_kube::{CUTS, FakeKube, World};
 use crate::simulator::Runner;
-use model::{RIGHT, Restores, WRONG, has_endpoints, names, recreate, source};
+use model::{REUSED, RIGHT, Restores, WRONG, has_endpoints, names, recreate, source};
 
 /// Limit of rounds for each wait. It leaves time for the delay before another attempt.
 const ROUNDS_MAX: usize = 200;
@@ -39,6 +39,17 @@ impl Scene {
     async fn with_typo(spec: Value) -> Self {
         let mut scene = Scene::new(spec, WRONG);
         scene.until_stalled("there is no file wrong.snap").await;
+        scene
+    }
+
+    /// A cluster whose namespace was lost after its restore. The retained volumes will be bound to the new claims.
+    async fn with_retained_volumes(spec: Value) -> Self {
+        let mut scene = Scene::new(spec, RIGHT);
+        scene.until_ready().await;
+        recreate(&mut scene.platform.world(), source(RIGHT));
+        scene.remove_all("pods");
+        scene.remove_all("persistentvolumeclaims");
+        scene.platform.world().forget_formed_unless(false);
         scene
     }
 
@@ -161,37 +172,58 @@ async fn a_completed_restore_is_not_repeated_whatever_is_deleted() {
     assert_eq!(names(&scene.platform.world(), "consulrestores"), [""; 0]);
 }
 
-/// The namespace is lost, and its retained volumes are bound to the new claims.
 #[tokio::test]
 async fn a_new_claim_whose_volume_has_data_is_not_overwritten() {
-    for servers in [1, 3] {
-        let mut scene = Scene::new(json!({"servers": servers}), RIGHT);
-        scene.until_ready().await;
-        recreate(&mut scene.platform.world(), source(RIGHT));
-        scene.remove_all("pods");
-        scene.remove_all("persistentvolumeclaims");
-        scene.platform.world().forget_formed_unless(false);
-        scene
-            .until(|world| {
-                let message = &world.cluster()["status"]["restored"]["message"];
-                message.to_string().contains("already had the data")
-            })
-            .await;
-        // One of three servers has no quorum.
-        if servers == 3 {
-            continue;
-        }
+    for has_acls in [false, true] {
+        let spec = json!({"servers": 1, "acl": {"enabled": has_acls}});
+        let mut scene = Scene::with_retained_volumes(spec).await;
+        scene.until_stalled(REUSED).await;
 
         // The claim remembers the evidence for a later resource.
         let is_formed = |world: &World| world.condition("Bootstrapped").starts_with("True");
         scene.until(is_formed).await;
         recreate(&mut scene.platform.world(), source(RIGHT));
-        scene.until_stalled("already had the data").await;
+        scene.until_stalled(REUSED).await;
         scene.rounds(QUIET_ROUNDS).await;
         assert!(!has_endpoints(&scene.platform.world(), "demo"));
         scene.restores.skip();
         assert_eq!(scene.until_ready().await, 1);
     }
+
+    // One of three servers has no quorum.
+    let mut scene = Scene::with_retained_volumes(json!({"servers": 3})).await;
+    let message = |world: &World| world.cluster()["status"]["restored"]["message"].to_string();
+    scene.until(|world| message(world).contains(REUSED)).await;
+}
+
+#[tokio::test]
+async fn a_retained_volume_is_not_overwritten_if_the_resource_is_recreated_while_its_server_starts()
+{
+    let mut scene = Scene::with_retained_volumes(json!({"servers": 1})).await;
+    scene.until(|world| !names(world, "pods").is_empty()).await;
+    recreate(&mut scene.platform.world(), source(RIGHT));
+    scene.until_stalled(REUSED).await;
+}
+
+#[tokio::test]
+async fn the_data_of_a_retained_volume_can_be_replaced_by_hand() {
+    let mut scene = Scene::with_retained_volumes(json!({"servers": 1})).await;
+    scene.until_stalled(REUSED).await;
+
+    scene.restores.has_served = false;
+    let restore = json!({
+        "apiVersion": "consulcluster.dev/v1alpha1", "kind": "ConsulRestore", "metadata": {"name": "back"},
+        "spec": {"cluster": "demo", "source": source(RIGHT)},
+    });
+    let phase =
+        |world: &World| world.get("consulrestores", "back").unwrap()["status"]["phase"].clone();
+    scene
+        .platform
+        .world()
+        .store("consulrestores", "back", restore);
+    scene.until(|world| phase(world) == "Completed").await;
+    scene.restores.skip();
+    assert_eq!(scene.until_ready().await, 2);
 }
 
 #[tokio::test]

@@ -120,11 +120,12 @@ fn next(input: &Input<'_>, attempts: &Attempts) -> Decision {
     }
 
     match source {
-        // The earlier cluster may have served, or may have owed its restore too. Only a person knows which.
+        // The data may be that of applications, of a cluster that owed its restore too, or of a first server that restarted before
+        // its cluster ID was recorded. Only a person knows which.
         None if !is_skipped && input.has_reused_volumes => Decision {
             stall: Some(FAILED),
             ..pending(&format!(
-                "the volumes already had the data of a cluster, which may be newer than the snapshot: keep that data or replace it with a ConsulRestore, and then open the cluster with: {}",
+                "a server already had the data of a cluster when it started, which may be newer than the snapshot: keep that data or replace it with a ConsulRestore, and then open the cluster with: {}",
                 skip_command(cluster)
             ))
         },

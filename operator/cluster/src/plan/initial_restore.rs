@@ -6,6 +6,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::json;
 
 use super::{Context, Purpose, Task};
+use crate::names;
 use crate::objects::Kind;
 use crate::snapshot::TokenState;
 use operator_api::crd::{Stage, condition};
@@ -15,6 +16,9 @@ use operator_backup::initial_restore::{
 };
 use operator_plan::observe::BootstrapState;
 use operator_plan::security;
+
+/// The Raft term in which a server with `-bootstrap` forms its cluster.
+const FIRST_TERM: u64 = 1;
 
 /// The next action, and the progress of the restore. `None` if no restore is pending.
 pub(super) fn decide(context: &Context<'_>) -> Option<Decision> {
@@ -92,27 +96,30 @@ fn attempts<'a>(context: &Context<'a>) -> Result<&'a Attempts, String> {
     Ok(attempts)
 }
 
-/// Whether a new claim was bound to a volume that has the data of a cluster, such as a retained volume of a lost namespace. The
-/// evidence exists only until the cluster ID is recorded, so the claims keep it.
+/// Whether a new claim was bound to a volume that has the data of a cluster, such as a retained volume of a lost namespace.
+///
+/// The operator records the ID of a new cluster in its first Raft term, whereas a server that starts with data needs a later term
+/// to lead. That evidence ends with the record, so the claims keep it.
 fn has_reused_volumes(context: &Context<'_>) -> bool {
     let (_, holders) = context.objects.data_holders(context.cluster);
-    if holders
-        .iter()
-        .any(|holder| annotation(holder, REUSED).is_some())
-    {
+    let is_noted = |key| {
+        holders
+            .iter()
+            .any(|holder| annotation(holder, key).is_some())
+    };
+    if is_noted(REUSED) {
         return true;
     }
-    if !matches!(context.observed.bootstrap, BootstrapState::Reserved(_)) {
+
+    let is_recorded = matches!(context.observed.bootstrap, BootstrapState::Done(_))
+        || is_noted(names::CLUSTER_ID);
+    if is_recorded || context.cluster.spec.ephemeral {
         return false;
     }
-
-    let snapshot = context.snapshot;
-    let mut servers = snapshot.answers.values();
-    let has_unknown_peers = servers.any(|answers| answers.peers.len() > holders.len());
-    // The operator creates the agents' policy only after the bootstrap. A secondary datacenter replicates that of its primary.
-    let security = snapshot.details.security.as_ref();
-    let has_policy = security.is_some_and(|answers| answers.tokens[0] != TokenState::Missing);
-    has_unknown_peers || (has_policy && context.desired.secondary_of.is_none())
+    let servers = context.snapshot.answers.values();
+    servers
+        .filter_map(|answers| answers.raft.as_ref())
+        .any(|raft| raft.term > FIRST_TERM)
 }
 
 fn annotation<'a>(holder: &'a ObjectMeta, key: &str) -> Option<&'a str> {

@@ -13,6 +13,9 @@ pub(crate) const RIGHT: &str = "right.snap";
 /// A file that the destination lacks.
 pub(crate) const WRONG: &str = "wrong.snap";
 
+/// Part of the message for a server that had data when it started.
+pub(crate) const REUSED: &str = "already had the data";
+
 /// The Services that applications use.
 const SERVICES: [&str; 3] = ["demo", "demo-dns", "demo-client-agent"];
 
@@ -126,6 +129,7 @@ impl Restores {
         );
         if serves
             && !self.has_served
+            && world.cluster()["spec"]["acl"]["enabled"] != false
             && let Some(token) = world.secret("demo-security", "agent.token")
         {
             assert!(world.consul.has_token(&token), "reachable without tokens");

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::Run;
 use crate::fake_kube::{CUTS, FakeKube, World};
-use crate::initial_restore::model::{RIGHT, Restores, WRONG, names, recreate, source};
+use crate::initial_restore::model::{REUSED, RIGHT, Restores, WRONG, names, recreate, source};
 use crate::simulator::Random;
 
 pub(super) struct Restoring {
@@ -64,7 +64,13 @@ impl Restoring {
                 world.cut = Some((self.random.below(8), self.random.pick(&CUTS)));
             }
             Fault::SourceChanged if may_change_source(world) => world.change("restoreFrom", from),
-            Fault::ClusterRecreated if is_whole(world) => recreate(world, from),
+            Fault::ClusterRecreated if is_whole(world) => {
+                recreate(world, from);
+                // The fake's pods have no owner, so its garbage collector leaves them.
+                for pod in names(world, "pods") {
+                    world.remove("pods", &pod);
+                }
+            }
             Fault::StatusDeleted if is_whole(world) => {
                 world.edit("consulclusters", "demo")["status"] = Value::Null;
             }
@@ -111,6 +117,13 @@ impl Run {
             return false;
         };
         let advice = self.platform.world().condition("Stalled");
+        // The first server has restarted before its cluster ID was recorded.
+        if advice.starts_with("True") && advice.contains(REUSED) {
+            restoring.model.skip();
+            self.runner.note("a person keeps the data");
+            return true;
+        }
+
         let needs_source = advice.starts_with("True")
             && (advice.contains(WRONG) || advice.contains("spec.restoreFrom is not set"));
         if !needs_source {
