@@ -3380,6 +3380,11 @@ spec:
                   type: object
                 maxItems: 64
                 type: array
+              image:
+                description: Image of a server that runs `version`.
+                maxLength: 1024
+                nullable: true
+                type: string
               lastBackup:
                 description: Latest verified snapshot.
                 nullable: true

@@ -184,6 +184,10 @@ pub struct ConsulClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub version: Option<String>,
+    /// Image of a server that runs `version`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 1024))]
+    pub image: Option<String>,
     /// Last Raft log index of the leader when the status was written. The value can lag, because a new
     /// index does not trigger a status update.
     #[serde(default, skip_serializing_if = "Option::is_none")]

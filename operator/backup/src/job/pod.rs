@@ -140,8 +140,9 @@ pub(super) fn template(
     Ok(template)
 }
 
-/// The image in the cluster's spec, which may be the only one that the nodes can pull. The operator's image takes precedence if
-/// the task needs a newer agent than the servers run.
+/// The image in the cluster's spec, which may be the only one that the nodes can pull. A task that needs a recent agent takes
+/// the servers' image instead, because the version of a changed `spec.image` is unknown. If the servers are too old as well, it
+/// takes the operator's image.
 fn image<'a>(request: &PodRequest<'a>) -> Result<&'a str, NoImage> {
     let task = request.task;
     let needs_encryption_release =
@@ -151,10 +152,11 @@ fn image<'a>(request: &PodRequest<'a>) -> Result<&'a str, NoImage> {
     let runs_older = version.is_none_or(|version| release::is_before(version, ENCRYPTION_RELEASE));
 
     let own = request.cluster.spec.image.as_deref();
-    let image = if needs_encryption_release && runs_older {
-        request.default_image.or(own)
-    } else {
-        own.or(request.default_image)
+    let running = status.and_then(|status| status.image.as_deref());
+    let image = match (needs_encryption_release, runs_older) {
+        (false, _) => own.or(request.default_image),
+        (true, false) => running.or(own).or(request.default_image),
+        (true, true) => request.default_image.or(own),
     };
     image.ok_or(NoImage)
 }

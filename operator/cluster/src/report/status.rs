@@ -8,7 +8,7 @@ use super::events::out_of_memory;
 use super::results::Results;
 use super::{Input, Memory, spec_warnings};
 use crate::events::{self, ClusterEvent};
-use crate::names;
+use crate::{names, pod_status};
 use operator_api::crd::{ConsulCluster, ConsulClusterStatus, condition};
 use operator_backup::initial_restore;
 use operator_plan::plan::{Outcome, Report as Shown, Stall, Step, Waiting};
@@ -161,6 +161,12 @@ fn render(input: Input<'_>, cluster: &ConsulCluster, step: &Step) -> ConsulClust
         let pod = number.and_then(|number| snapshot.server_pod(number));
         member.pod_uid = pod.and_then(|pod| pod.metadata.uid.clone());
         member.pod = pod.and_then(|pod| pod.metadata.name.clone());
+
+        let answers = snapshot.answers.get(&member.name);
+        if answers.is_some_and(|answers| Some(&answers.version) == status.version.as_ref()) {
+            let image = pod.and_then(|pod| pod_status::agent_image(pod.spec.as_ref()));
+            status.image = image.map(str::to_owned);
+        }
     }
     // Omit a surplus server that has only a volume left, because the scale subresource counts pods.
     status.members.retain(|member| {

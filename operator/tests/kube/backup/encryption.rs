@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{End, Scene, bucket, claim, condition, nightly};
+use crate::fake_kube::NEXT_RELEASE;
 
 /// A public key whose private key was discarded.
 const RECIPIENT: &str = "age15edy8779d3g08l2tcl8fvumfhqwqllua0p4mzxecczy4p7yud5dskae23x";
@@ -49,6 +50,17 @@ async fn a_snapshot_without_a_valid_choice_of_encryption_fails_without_a_job() {
         );
     }
     assert_eq!(scene.names("jobs"), [""; 0]);
+}
+
+#[tokio::test]
+async fn the_snapshot_before_a_downgrade_runs_an_agent_that_can_encrypt() {
+    let scene = Scene::new(json!({"servers": 1, "image": NEXT_RELEASE})).await;
+    scene.platform.world().change("image", json!("agent:0.7.0"));
+    let spec = json!({"cluster": "demo", "destination": bucket()});
+    scene.make("ConsulSnapshot", "before", encrypted(spec));
+    scene.snapshot("before").await;
+    let pod = &scene.job()["spec"]["template"]["spec"];
+    assert_eq!(pod["containers"][0]["image"], NEXT_RELEASE);
 }
 
 #[tokio::test]
