@@ -9,7 +9,7 @@ use std::fmt;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use age::secrecy::ExposeSecret as _;
@@ -38,7 +38,7 @@ enum Kind {
 #[derive(Debug, Clone)]
 pub struct Recipients(Vec<Recipient>);
 
-/// The keys of an identity file.
+/// The keys of one or more identity files.
 pub struct PrivateKeys(Vec<Box<dyn age::Identity + Send + Sync>>);
 
 /// Writes a new private key to a file that only its owner can read, and returns the public key.
@@ -163,6 +163,18 @@ impl PrivateKeys {
             return Err(Error::NoPrivateKey(path.to_owned()));
         }
         Ok(Self(keys))
+    }
+
+    /// Reads the keys of all these files. `None` if there is no file.
+    ///
+    /// # Errors
+    /// As for [`Self::read`].
+    pub fn read_all(paths: &[PathBuf]) -> Result<Option<Self>, Error> {
+        let mut keys = Vec::new();
+        for path in paths {
+            keys.extend(Self::read(path)?.0);
+        }
+        Ok((!keys.is_empty()).then_some(Self(keys)))
     }
 
     pub(crate) fn keys(&self) -> impl Iterator<Item = &dyn age::Identity> {

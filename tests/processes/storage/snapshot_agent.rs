@@ -179,6 +179,10 @@ fn s3_settings_without_a_bucket_are_refused() {
     for (flag, line) in [
         ("-aws-s3-region=x", "The S3 settings need -aws-s3-bucket"),
         ("-aws-s3-bucket=", "-aws-s3-bucket is empty"),
+        (
+            "-aws-s3-bucket=backups/consul",
+            "path in -aws-s3-key-prefix",
+        ),
     ] {
         let mut command = Command::new(binary("agent"));
         command.args(["snapshot", "agent", "-interval=0", flag]);

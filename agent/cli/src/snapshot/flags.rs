@@ -29,9 +29,9 @@ pub(super) struct EncryptionFlags {
 /// The key of a command that reads a snapshot.
 #[derive(Debug, Args)]
 pub(super) struct KeyFlags {
-    /// File with the private key of an encrypted snapshot; it may hold several keys
+    /// File with the private key of an encrypted snapshot; may be repeated, and a file may hold several keys
     #[arg(long, value_name = "FILE")]
-    private_key: Option<PathBuf>,
+    private_key: Vec<PathBuf>,
 }
 
 /// Connection settings for S3-compatible storage.
@@ -128,11 +128,9 @@ impl EncryptionFlags {
 }
 
 impl KeyFlags {
-    /// Reads the key file, if one is given.
+    /// Reads the key files, if any are given.
     pub(super) fn read(&self) -> Result<Option<PrivateKeys>, Failure> {
-        let keys = self.private_key.as_deref().map(PrivateKeys::read);
-        keys.transpose()
-            .map_err(Failure::because("Error in -private-key"))
+        PrivateKeys::read_all(&self.private_key).map_err(Failure::because("Error in -private-key"))
     }
 
     /// Reads and decrypts a snapshot, which may also be one from a server's data directory.

@@ -62,9 +62,9 @@ pub(in crate::cli) struct Args {
     /// 127.0.0.1]
     #[arg(long, value_name = "IP")]
     bind_base: Option<Ipv4Addr>,
-    /// File with the private key of an encrypted snapshot in spec.restoreFrom
+    /// File with the private key of an encrypted snapshot in spec.restoreFrom; may be repeated
     #[arg(long, value_name = "FILE")]
-    private_key: Option<PathBuf>,
+    private_key: Vec<PathBuf>,
 }
 
 /// Runs the sub-command.
@@ -185,11 +185,7 @@ impl Up {
             (None, None) => operator_api::crd::read(DEFAULT_CLUSTER)?,
         };
         warn(&cluster);
-        let keys = args
-            .private_key
-            .as_deref()
-            .map(PrivateKeys::read)
-            .transpose()?;
+        let keys = PrivateKeys::read_all(&args.private_key)?;
 
         let agent = args
             .agent

@@ -48,6 +48,12 @@ fn a_bucket_needs_a_choice_and_each_recipient_can_read_the_encrypted_snapshot() 
     let rows = fixture.snapshot(&["decode", &new.private, object]);
     assert!(rows.success().contains("db/password"));
 
+    let other = KeyPair::new(&fixture.cluster, "other");
+    for [first, second] in [[&old, &other], [&other, &old]] {
+        let arguments = ["inspect", &first.private, &second.private, object];
+        fixture.snapshot(&arguments).success();
+    }
+
     let checksum = format!("-sha256={}", report["SHA256"].as_str().expect("text"));
     for flags in [&[checksum.as_str()][..], &["-prefix=db/", "-yes"]] {
         agent.put("/v1/kv/db/password", "changed");

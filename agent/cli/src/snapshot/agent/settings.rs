@@ -235,6 +235,11 @@ impl Settings {
                     "-aws-s3-bucket is empty: name a bucket".into(),
                 ));
             }
+            Some(bucket) if bucket.contains('/') => {
+                return Err(Failure::Usage(format!(
+                    "{bucket} is not a bucket name: give only the name in -aws-s3-bucket (s3_bucket), and the path in -aws-s3-key-prefix (s3_key_prefix)"
+                )));
+            }
             None if for_s3.iter().any(|value| value.is_some()) => {
                 return Err(Failure::Usage(
                     "The S3 settings need -aws-s3-bucket: name a bucket, or remove them to save to a local directory".into(),
