@@ -17,6 +17,10 @@ use operator_local::cluster_dir::ClusterDir;
 use operator_plan::observe::Observed;
 use operator_plan::plan::ClusterState;
 
+/// The remedy for a restore that has started, but did not complete.
+pub(super) const FINISH_BY_HAND: &str =
+    "run `agent snapshot restore FILE` if the data is missing, and then remove spec.restoreFrom";
+
 /// Arguments of `operator local snapshot`.
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct Args {
@@ -117,8 +121,7 @@ pub(super) async fn restore_initial(
         && lacks_data(local.cluster())
     {
         bail!(
-            "spec.restoreFrom: the restore did not complete ({}): run `agent snapshot restore FILE` if the data is missing, and then \
-             remove spec.restoreFrom",
+            "spec.restoreFrom: the restore did not complete ({}): {FINISH_BY_HAND}",
             restored.message.as_deref().unwrap_or_default()
         );
     }

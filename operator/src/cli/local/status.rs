@@ -12,7 +12,7 @@ use anyhow::Result;
 use k8s_openapi::jiff::Timestamp;
 
 use super::hints::{self, display_path, shell_path};
-use super::snapshot::{lacks_data, restore_file};
+use super::snapshot::{FINISH_BY_HAND, lacks_data, restore_file};
 use super::{ClusterSelector, advice, locate, progress};
 use crate::cli::Stalled;
 use agent_types::diagnosis;
@@ -57,7 +57,10 @@ pub(super) async fn run(args: &Args) -> Result<()> {
     let step = plan(local.desired(), &observed);
     let mut status = current(&local, &observed, &step);
     let next = match &step {
-        Step::Steady if lacks_data(local.cluster()) => Some("restore spec.restoreFrom".to_owned()),
+        Step::Steady if restore_file(local.cluster()).is_some() => {
+            Some("restore spec.restoreFrom".to_owned())
+        }
+        Step::Steady if lacks_data(local.cluster()) => Some(FINISH_BY_HAND.to_owned()),
         Step::Steady | Step::Hibernated { .. } => None,
         other => Some(advice::step(other)),
     };

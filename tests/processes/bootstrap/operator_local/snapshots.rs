@@ -1,7 +1,7 @@
 //! Snapshots without Kubernetes: a cluster is saved to a file, and a new cluster is restored from it, once.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt as _;
+use std::process::Command;
 
 use tests::{binary, run, source_path};
 
@@ -42,9 +42,10 @@ fn a_new_cluster_restores_a_snapshot_file_once() {
     let output = new.operator("up", &["--detach"]).failure();
     assert!(output.contains("with --private-key FILE"), "{output}");
     assert!(new.agents().is_empty());
-    let output = new
-        .operator("up", &["--detach", "--private-key", path(&key)])
-        .success();
+    let other = old.folder.path().join("other.key");
+    run("agent", &["snapshot", "keygen", path(&other)]).success();
+    let [key, other] = [key, other].map(|file| format!("--private-key={}", file.display()));
+    let output = new.operator("up", &["--detach", &key, &other]).success();
     assert!(output.contains("restored to index "), "{output}");
     assert!(has(&new, "before"));
     assert_eq!(new.status()["status"]["restored"]["phase"], "Completed");
@@ -76,8 +77,11 @@ fn a_cluster_is_not_ready_until_its_file_is_restored_and_the_file_can_be_correct
         copy.display(),
         agent.display()
     );
-    fs::write(&program, script).expect("room");
-    fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).expect("the file");
+    // Another process writes the program. A child of a parallel test could inherit our descriptor, and keep the file busy.
+    let source = program.with_extension("sh");
+    fs::write(&source, script).expect("room");
+    let installed = Command::new("install").args([&source, &program]).status();
+    assert!(installed.expect("coreutils").success());
     let flags = ["--detach", "--agent", path(&program)];
     let output = cluster.operator("up", &flags).failure();
     assert!(output.contains("state.snap: No such file"), "{output}");
@@ -90,6 +94,41 @@ fn a_cluster_is_not_ready_until_its_file_is_restored_and_the_file_can_be_correct
     let output = cluster.operator("up", &flags).success();
     assert!(output.contains("restored to index "), "{output}");
     cluster.wait_for("it is ready", |status| condition(status, "Ready") == "True");
+    cluster.operator("down", &[]).success();
+}
+
+#[test]
+fn an_interrupted_restore_is_not_repeated_and_its_remedy_makes_the_cluster_ready() {
+    let file = source_path("tests/data-dirs/0.7.0/state.snap");
+    let spec = |file: &str| format!("{{servers: 1, restoreFrom: {{file: {file}}}}}");
+    let cluster = LocalCluster::new(&spec(path(&file)));
+    cluster.operator("up", &["--detach"]).success();
+    let reply = cluster.server(0).put("/v1/kv/after", "x");
+    assert_eq!(reply.expect("an answer").status, 200);
+
+    // This is the record that `up` leaves if it is killed during the restore.
+    let record = cluster.dir().join("state.json");
+    let text = fs::read_to_string(&record).expect("the record");
+    fs::write(&record, text.replace(r#""Completed""#, r#""Running""#)).expect("room");
+
+    let output = cluster.operator("up", &["--detach"]).failure();
+    assert!(output.contains("remove spec.restoreFrom"), "{output}");
+    let table = cluster.operator("status", &[]);
+    assert_eq!(table.code, Some(2), "{table:?}");
+    let conditions = cluster.status()["status"]["conditions"].to_string();
+    assert!(
+        conditions.contains("remove spec.restoreFrom"),
+        "{conditions}"
+    );
+    cluster.write(&spec("/other.snap"));
+    let output = cluster.operator("up", &["--detach"]).failure();
+    assert!(output.contains("restoreFrom cannot change"), "{output}");
+
+    cluster.write("{servers: 1}");
+    cluster.operator("up", &["--detach"]).success();
+    cluster.wait_for("it is ready", |status| condition(status, "Ready") == "True");
+    let reply = cluster.server(0).get("/v1/kv/after");
+    assert_eq!(reply.expect("an answer").status, 200);
     cluster.operator("down", &[]).success();
 }
 
