@@ -155,6 +155,24 @@ impl Scene {
         self.get("consulrestores", name)["status"].clone()
     }
 
+    /// Creates a restore of this file in the claim, and lets its Job start.
+    async fn start_restore(&self, name: &str, file: &str) {
+        let source = json!({"destination": claim(), "file": file});
+        let spec = json!({"cluster": "demo", "source": source});
+        self.make("ConsulRestore", name, spec);
+        for _ in 0..3 {
+            self.restore(name).await;
+        }
+    }
+
+    /// Creates the schedule, and completes its first snapshot.
+    async fn start_series(&self) {
+        self.make("ConsulSnapshotSchedule", "nightly", nightly(1));
+        self.pass(60);
+        self.schedule().await;
+        self.take("nightly-20261123-130000", &End::Saved(&[])).await;
+    }
+
     async fn schedule(&self) -> Value {
         self.worker.schedule(PLACE.0, "nightly").await.unwrap();
         self.get("consulsnapshotschedules", "nightly")["status"].clone()
@@ -764,12 +782,7 @@ async fn an_oom_killed_snapshot_pod_is_reported() {
 #[tokio::test]
 async fn snapshots_wait_for_the_initial_restore_and_expire_none_after_its_failure() {
     let scene = Scene::new(json!({"servers": 1})).await;
-    scene.make("ConsulSnapshotSchedule", "nightly", nightly(1));
-    scene.pass(60);
-    scene.schedule().await;
-    scene
-        .take("nightly-20261123-130000", &End::Saved(&[]))
-        .await;
+    scene.start_series().await;
     scene
         .platform
         .world()

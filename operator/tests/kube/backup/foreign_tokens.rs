@@ -3,7 +3,7 @@
 use http::Method;
 use serde_json::json;
 
-use super::{End, Scene, claim};
+use super::{End, Scene};
 use crate::fake_kube::{Cut, FakeKube};
 use crate::image_check::settled;
 use crate::security::rest;
@@ -60,15 +60,7 @@ async fn restore_completes_only_after_the_tokens_of_another_operator_are_deleted
     let scene = Scene::new(json!({"servers": 1})).await;
     let platform = &scene.platform;
     rest(platform).await;
-    let source = json!({"destination": claim(), "file": "other.snap"});
-    scene.make(
-        "ConsulRestore",
-        "back",
-        json!({"cluster": "demo", "source": source}),
-    );
-    for _ in 0..3 {
-        scene.restore("back").await;
-    }
+    scene.start_restore("back", "other.snap").await;
     restore_acls(platform);
     scene.end(&End::Saved(&[]));
     assert_eq!(scene.restore("back").await["phase"], "Running");

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use super::{End, Scene, bucket, claim, condition, nightly, plain_snapshot};
+use super::{End, Scene, bucket, claim, condition, plain_snapshot};
 use crate::fake_kube::{Cut, PLACE};
 
 const EMPTY: End<'_> = End::Said(r#"{"Unchanged": true, "Error": "there is no snapshot"}"#);
@@ -202,12 +202,7 @@ async fn a_restore_that_changed_nothing_can_be_recreated_without_a_confirmation(
 #[tokio::test]
 async fn a_restore_never_takes_a_snapshot_that_is_newer_than_itself() {
     let scene = Scene::new(json!({"servers": 1})).await;
-    scene.make("ConsulSnapshotSchedule", "nightly", nightly(1));
-    scene.pass(60);
-    scene.schedule().await;
-    scene
-        .take("nightly-20261123-130000", &End::Saved(&[]))
-        .await;
+    scene.start_series().await;
     scene.pass(59);
     scene.make(
         "ConsulRestore",

@@ -18,12 +18,7 @@ async fn agents_get_their_tokens_back_after_a_restore() {
         }
     };
     quick_checks(5).await;
-    let source = json!({"destination": claim(), "file": "other.snap"});
-    let spec = json!({"cluster": "demo", "source": source});
-    scene.make("ConsulRestore", "back", spec);
-    for _ in 0..3 {
-        scene.restore("back").await;
-    }
+    scene.start_restore("back", "other.snap").await;
     let version = || scene.get("statefulsets", "demo-server")["metadata"]["resourceVersion"].take();
     let before = version();
     scene.platform.world().consul.forget_acls();
@@ -59,15 +54,7 @@ async fn restore_completes_only_after_old_management_tokens_are_revoked_again() 
         let scene = Scene::of(start.fork());
         let platform = &scene.platform;
         platform.world().change("paused", json!(paused));
-        let source = json!({"destination": claim(), "file": "old.snap"});
-        scene.make(
-            "ConsulRestore",
-            "back",
-            json!({"cluster": "demo", "source": source}),
-        );
-        for _ in 0..3 {
-            scene.restore("back").await;
-        }
+        scene.start_restore("back", "old.snap").await;
         platform.world().consul = snapshot.clone();
         scene.end(&End::Saved(&[]));
 
@@ -152,15 +139,7 @@ async fn a_restore_fails_if_its_job_disappears() {
 /// A cluster with the restore `stuck`, whose pod has not started for a minute.
 async fn with_stuck_restore() -> Scene {
     let scene = Scene::new(json!({"servers": 1})).await;
-    let source = json!({"destination": claim(), "file": "old.snap"});
-    scene.make(
-        "ConsulRestore",
-        "stuck",
-        json!({"cluster": "demo", "source": source}),
-    );
-    for _ in 0..3 {
-        scene.restore("stuck").await;
-    }
+    scene.start_restore("stuck", "old.snap").await;
     scene.pass(1);
     assert_eq!(scene.restore("stuck").await["phase"], "Running");
     scene
@@ -189,15 +168,7 @@ async fn newer_restore_cancels_a_stuck_restore_and_blocks_a_pending_one() {
     let spec = json!({"cluster": "demo", "source": {"snapshot": "missing"}});
     scene.make("ConsulRestore", "waiting", spec);
     scene.pass(1);
-    let source = json!({"destination": claim(), "file": "new.snap"});
-    scene.make(
-        "ConsulRestore",
-        "later",
-        json!({"cluster": "demo", "source": source}),
-    );
-    for _ in 0..3 {
-        scene.restore("later").await;
-    }
+    scene.start_restore("later", "new.snap").await;
     assert_eq!(
         condition(&scene.restore("stuck").await, "Stalled"),
         "True Superseded"
