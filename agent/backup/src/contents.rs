@@ -9,8 +9,7 @@ use uuid::Uuid;
 use crate::Error;
 use agent_client::Client;
 use agent_client::archive::{self, About};
-use agent_consul_snapshot::unwrap_own;
-use agent_data_dir::consul_snapshot;
+use agent_consul_snapshot::{convert, is_archive, unwrap_own};
 use agent_encryption::{Label, PrivateKeys, Recipients, is_encrypted, overhead_bytes_max};
 use agent_env::bounded_file::snapshot_bytes_max;
 use agent_state::Store;
@@ -95,9 +94,9 @@ pub fn decrypt(file: Bytes, keys: Option<&PrivateKeys>) -> Result<Bytes, Error> 
 /// The bytes are no snapshot, or a damaged one.
 pub fn decode(bytes: &Bytes) -> Result<(About, Store), Error> {
     let bytes = &unwrap_own(bytes, snapshot_bytes_max())?;
-    if consul_snapshot::is_archive(bytes) {
-        let snapshot = consul_snapshot::read(bytes)?;
-        return Ok((snapshot.about, snapshot.store));
+    if is_archive(bytes) {
+        let converted = convert(bytes)?;
+        return Ok((converted.about, Store::import(converted.rows)));
     }
     let (about, state) = archive::read(bytes)?;
     let store = Store::decode(&state).map_err(Error::State)?;

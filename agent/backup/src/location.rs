@@ -2,7 +2,6 @@
 
 use std::io::{ErrorKind, Read as _};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::{fmt, fs};
 
 use bytes::Bytes;
@@ -12,7 +11,6 @@ use super::{Encryption, Error, Verified, blocking, sha256};
 use agent_client::archive::{self, About};
 use agent_encryption::is_encrypted;
 use agent_env::{OsRandom, Random as _, UnfinishedFile, bounded_file};
-use agent_raft::snapshot::{self, SnapshotFile};
 
 /// What the name of a temporary file or object has after the final name.
 const UNVERIFIED: &str = ".unverified";
@@ -97,31 +95,6 @@ fn check_start(first: &[u8]) -> Result<(), archive::Error> {
     archive::check_start(first)
 }
 
-/// Whether a file is a Raft snapshot from a server's data directory. Does not read from a pipe, which would consume its data.
-fn is_of_server(path: &Path) -> bool {
-    let mut magic = [0; snapshot::MAGIC.len()];
-    path.is_file()
-        && fs::File::open(path)
-            .and_then(|mut file| file.read_exact(&mut magic))
-            .is_ok()
-        && magic == snapshot::MAGIC
-}
-
-/// Converts a Raft snapshot from a server's data directory to the format that `snapshot save` writes.
-fn archive_of(path: &Path) -> std::io::Result<Bytes> {
-    let file = SnapshotFile::new(path.to_owned(), Arc::new(fs::File::open(path)?))?;
-    let state = file.read().map(|section| section.map(Bytes::from));
-    let state: Vec<Bytes> = state.collect::<Result<_, _>>()?;
-    let (term, index) = (file.meta().last_log_id).map_or((0, 0), |id| (id.term, id.index));
-    let about = About::new(
-        term,
-        index,
-        0,
-        state.iter().map(|chunk| chunk.len() as u64).sum(),
-    );
-    Ok(archive::write(&about, state).concat().into())
-}
-
 impl Location {
     /// Parses a location and the S3 settings, without sending a request.
     pub fn new(
@@ -144,14 +117,6 @@ impl Location {
     pub fn share_credentials(&mut self, other: &Self) {
         if let (Location::Object { s3, .. }, Location::Object { s3: other, .. }) = (self, other) {
             s3.share_credentials(other);
-        }
-    }
-
-    /// Like [`Location::read`], but also accepts a Raft snapshot from a server's data directory.
-    pub async fn read_any(&self) -> Result<Bytes, Error> {
-        match self {
-            Location::File(path) if is_of_server(path) => Ok(archive_of(path)?),
-            _ => self.read().await,
         }
     }
 
@@ -341,23 +306,6 @@ fn write_file(path: &Path, bytes: Bytes, wanted: &str) -> Result<(), Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::decode;
-
-    #[tokio::test]
-    async fn raft_snapshot_from_a_data_directory_can_be_decoded() {
-        let directory = tempfile::tempdir().unwrap();
-        let snapshots =
-            snapshot::SnapshotStore::open(Arc::new(agent_env::RealDisk), directory.path());
-        let store = agent_state::Store::default();
-        let file = snapshots
-            .unwrap()
-            .save(&snapshot::Meta::default(), store.encode().chunks(3));
-        let location = Location::File(file.unwrap().path().to_owned());
-        assert_eq!(
-            decode(&location.read_any().await.unwrap()).unwrap().1,
-            store
-        );
-    }
 
     #[test]
     fn s3_locations_are_distinguished_from_files() {

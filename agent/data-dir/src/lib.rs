@@ -4,6 +4,7 @@ pub mod clone;
 pub mod consul_snapshot;
 pub mod damaged;
 mod lock;
+pub mod raft_snapshot;
 pub mod takeover;
 
 use std::fs;

@@ -10,6 +10,7 @@ use crate::help::CONNECTION;
 use crate::{Failure, Io};
 use agent_backup::s3::{self, Retries};
 use agent_backup::{Destination, Encryption, Error, Location, decrypt};
+use agent_data_dir::raft_snapshot::{is_raft_snapshot, to_archive};
 use agent_encryption::{PrivateKeys, Recipients};
 
 /// The start of an error about a snapshot that cannot be read or decrypted.
@@ -143,10 +144,28 @@ impl KeyFlags {
         io: &Io<'_>,
     ) -> Result<Bytes, Failure> {
         let keys = self.read()?;
-        let open = async {
-            let location = s3.location(file, Retries::COMMAND, io)?;
-            decrypt(location.read_any().await?, keys.as_ref())
-        };
-        open.await.map_err(Failure::because(OPENING))
+        let location = s3.location(file, Retries::COMMAND, io);
+        let location = location.map_err(Failure::because(OPENING))?;
+        let file = read_any(&location).await;
+        file.and_then(|file| decrypt(file, keys.as_ref()))
+            .map_err(|error| cannot_open(&location, error))
+    }
+}
+
+/// Like [`Location::read`], but also accepts a Raft snapshot from a server's data directory.
+pub(super) async fn read_any(location: &Location) -> Result<Bytes, Error> {
+    match location {
+        Location::File(path) if is_raft_snapshot(path) => Ok(to_archive(path)?),
+        _ => location.read().await,
+    }
+}
+
+/// The failure for a snapshot that cannot be read. Names the file, which the operating system's errors do not.
+pub(super) fn cannot_open(location: &Location, error: Error) -> Failure {
+    match &error {
+        Error::File(source) if source.raw_os_error().is_some() => {
+            Failure::Message(format!("{OPENING}: {location}: {error}"))
+        }
+        _ => Failure::because(OPENING)(error),
     }
 }

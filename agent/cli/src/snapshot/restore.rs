@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use jiff::Timestamp;
 
+use super::flags::{cannot_open, read_any};
 use super::report::{self, Report};
 use super::{KeyFlags, LEFT_OUT, OPENING, S3_HELP, S3Flags, list, one_file, retries};
 use crate::api::{ApiFlags, ServerFlags};
@@ -106,7 +107,7 @@ async fn prepare(flags: &Flags, io: &mut Io<'_>) -> Result<Prepared, Failure> {
     let keys = flags.key.read()?;
     let location = locate(flags, io).await?;
     let file = match flags.prefix {
-        Some(_) => location.read_any().await,
+        Some(_) => read_any(&location).await,
         None => location.read().await,
     };
     let file = file.map_err(|error| {
@@ -115,7 +116,7 @@ async fn prepare(flags: &Flags, io: &mut Io<'_>) -> Result<Prepared, Failure> {
             let advice = format!("If this is a prefix, give {location}/");
             return Failure::Message(format!("{OPENING}: {error}. {advice}"));
         }
-        Failure::because(OPENING)(error)
+        cannot_open(&location, error)
     })?;
 
     let size = file.len();
