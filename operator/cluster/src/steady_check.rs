@@ -46,18 +46,16 @@ impl SteadyCheck {
             versions: snapshot.secrets.watched.clone(),
             targets: snapshot.targets.as_slice().into(),
             leader: agent_query::leader(&snapshot.answers),
-            digest: digest(&snapshot.answers),
+            digest: digest(snapshot.answers.clone()),
             agent_token: with_acls.map(|own| Token(own.tokens.agent.clone())),
         }
     }
 
     /// Whether the agents give the same answers and the Secrets are unchanged.
     pub(crate) async fn is_unchanged(&self, agents: &Agents) -> bool {
-        let (same, answers) = futures::join!(
-            self.secrets_last(),
-            agents.ask_all(&self.targets, self.leader.as_deref())
-        );
-        same && digest(&answers) == self.digest && self.token_lasts(agents).await
+        // The kubelet probes the servers' readiness, and the watch of their pods reports a change.
+        let (same, answers) = futures::join!(self.secrets_last(), agents.ask_states(&self.targets));
+        same && digest(answers) == self.digest && self.token_lasts(agents).await
     }
 
     async fn token_lasts(&self, agents: &Agents) -> bool {
@@ -91,11 +89,11 @@ pub(super) async fn versions_of(
     Ok(try_join_all(reads).await?.into_iter().collect())
 }
 
-/// Hashes the agents' answers. Ignores log indexes, which grow with every write.
-fn digest(answers: &BTreeMap<String, Answers>) -> u64 {
+/// Hashes the agents' answers. Ignores log indexes, which grow with every write, and readiness, which the quick check does not query.
+fn digest(answers: BTreeMap<String, Answers>) -> u64 {
     let mut hasher = DefaultHasher::new();
-    for (name, answers) in answers {
-        let mut answers = answers.clone();
+    for (name, mut answers) in answers {
+        answers.not_ready = None;
         if let Some(raft) = &mut answers.raft {
             raft.last_log_index = 0;
             raft.commit_index = 0;
@@ -123,7 +121,7 @@ mod tests {
             ..Answers::default()
         };
         change(&mut answers);
-        digest(&BTreeMap::from([("a".to_owned(), answers)]))
+        digest(BTreeMap::from([("a".to_owned(), answers)]))
     }
 
     #[test]

@@ -54,6 +54,20 @@ const SETTINGS_TIME_MAX: Duration = Duration::from_secs(1);
 /// # Errors
 /// The agent did not respond, another agent responded, or the response cannot be parsed.
 pub async fn ask<F: Fetch>(name: &str, agent: &F) -> Result<Answers, Error<F::Error>> {
+    let mut answers = ask_state(name, agent).await?;
+    if answers.raft.is_some()
+        && let Ok((StatusCode::SERVICE_UNAVAILABLE, why)) = agent.readiness().await
+    {
+        answers.not_ready = Some(why.trim().to_owned().into());
+    }
+    Ok(answers)
+}
+
+/// Like [`ask`], but does not ask a server whether it is ready.
+///
+/// # Errors
+/// As for [`ask`].
+pub async fn ask_state<F: Fetch>(name: &str, agent: &F) -> Result<Answers, Error<F::Error>> {
     let (own, members, configuration) = fetch_state(agent).await.map_err(|error| {
         tracing::trace!(node = name, %error, "no answer");
         Error::Request(error)
@@ -92,12 +106,6 @@ pub async fn ask<F: Fetch>(name: &str, agent: &F) -> Result<Answers, Error<F::Er
         }
         let settings = settings.ok().and_then(Result::ok);
         answers.min_quorum = settings.as_ref().and_then(min_quorum);
-    }
-
-    if answers.raft.is_some()
-        && let Ok((StatusCode::SERVICE_UNAVAILABLE, why)) = agent.readiness().await
-    {
-        answers.not_ready = Some(why.trim().to_owned().into());
     }
     Ok(answers)
 }

@@ -246,6 +246,18 @@ impl Agents {
         self.ask_all_with_silences(targets, leader).await.0
     }
 
+    /// Like [`Agents::ask_all`], but queries the agents in any order, and not for their readiness.
+    pub async fn ask_states(&self, targets: &[Target]) -> BTreeMap<String, Answers> {
+        let asked = targets.iter().map(|target| {
+            bounded(target, ANSWER_TIME_MAX, async move {
+                let way = self.way(target)?;
+                let answers = agent_query::ask_state(&target.node, &Asked { target, way }).await;
+                Ok((target.node.clone(), answers.map_err(|e| target.error(e))?))
+            })
+        });
+        join_all(asked).await.into_iter().flatten().collect()
+    }
+
     /// Like [`Agents::ask_all`], but also returns why the other agents did not respond.
     pub async fn ask_all_with_silences(
         &self,

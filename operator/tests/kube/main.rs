@@ -545,6 +545,14 @@ async fn agents_are_asked(spec: Value, secrets: usize) {
     for _ in 0..10 {
         assert_eq!(reads("1").await, secrets);
     }
+    platform.world().refused_path =
+        Some(("/v1/agent/ready", http::StatusCode::SERVICE_UNAVAILABLE));
+    assert_eq!(
+        reads("1").await,
+        secrets,
+        "readiness is left to the watch of the pods"
+    );
+    platform.world().refused_path = None;
     assert!(reads("2").await > secrets, "the resource has changed");
     assert_eq!(reads("2").await, secrets);
     operator.support_object_changed(PLACE.0, PLACE.1);
