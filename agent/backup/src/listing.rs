@@ -169,3 +169,18 @@ async fn read_header(destination: &Destination, file: &File) -> Result<Vec<u8>, 
     }
     Ok(first)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_destination_with_too_many_files_is_refused() {
+        let directory = tempfile::tempdir().unwrap();
+        for number in 0..=FILES_MAX {
+            std::fs::File::create(directory.path().join(format!("{number}.snap"))).unwrap();
+        }
+        let listing = Listing::read(&Destination::Directory(directory.path().into())).await;
+        assert!(matches!(listing, Err(Error::TooManyFiles { .. })));
+    }
+}

@@ -140,6 +140,8 @@ fn mistaken_keys_are_refused_without_printing_them() {
     fs::write(&pair.path, format!("# key\n{}", &private[..60])).unwrap();
     let locked = pair.path.with_extension("age");
     fs::write(&locked, pair.encrypt(text.as_bytes())).unwrap();
+    let huge = pair.path.with_extension("huge");
+    fs::write(&huge, text.repeat((8 << 20) / text.len() + 1)).unwrap();
     let zero = "age1qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqq5cu47z";
     for (error, wanted) in [
         (Recipients::parse(&[zero]).err(), "whole key"),
@@ -148,6 +150,7 @@ fn mistaken_keys_are_refused_without_printing_them() {
         (PrivateKeys::read(private.as_ref()).err(), "file name"),
         (PrivateKeys::read(&pair.path).err(), "key:2 is not"),
         (PrivateKeys::read(&locked).err(), "'age --decrypt'"),
+        (PrivateKeys::read(&huge).err(), "larger than 8 MiB"),
     ] {
         let said = error.unwrap().to_string();
         assert!(said.contains(wanted), "{said}");
