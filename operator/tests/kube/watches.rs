@@ -284,7 +284,8 @@ async fn an_idle_cluster_gets_one_full_reconcile_in_ten_minutes() {
     // The event of the operator's own write causes no request.
     let checks = scene.metrics.reconciles.get() - before - 1;
     assert!((10..=17).contains(&checks), "{checks}");
-    assert_eq!(to_agents.len() as u64, 14 * checks);
+    // Only the full reconcile asks the three servers for their readiness.
+    assert_eq!(to_agents.len() as u64, 11 * checks + 3);
 }
 
 #[tokio::test(start_paused = true)]
