@@ -95,6 +95,11 @@ pub fn annotate(metadata: &mut ObjectMeta, key: &str, value: impl Into<String>) 
     annotations.insert(key.to_owned(), value.into());
 }
 
+/// The value of an annotation, if the object has it.
+pub fn annotation<'a>(metadata: &'a ObjectMeta, key: &str) -> Option<&'a str> {
+    metadata.annotations.as_ref()?.get(key).map(String::as_str)
+}
+
 /// An environment variable with a fixed value.
 pub fn variable(name: &str, value: impl Into<String>) -> EnvVar {
     typed! { EnvVar { name, value: Some(value.into()) } }

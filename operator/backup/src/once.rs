@@ -9,6 +9,7 @@ use serde_json::json;
 use super::job::short;
 use super::snapshot::extension;
 use operator_api::crd::{ConsulRestore, ConsulSnapshot, ConsulSnapshotStatus};
+use operator_api::k8s::annotation;
 
 /// Annotation of a finished `ConsulSnapshot`: its status.
 pub const RESULT: &str = "consulcluster.dev/result";
@@ -26,10 +27,6 @@ const VELERO: &str = "velero.io/restore-name";
 
 /// Maximum number of restores in the annotation [`RESTORES`].
 const RESTORES_MAX: usize = 256;
-
-fn annotation<'a>(metadata: &'a ObjectMeta, key: &str) -> Option<&'a str> {
-    metadata.annotations.as_ref()?.get(key).map(String::as_str)
-}
 
 /// The value of [`RESULT`], if the snapshot is finished and lacks it.
 pub fn missing_result(snapshot: &ConsulSnapshot) -> Option<String> {

@@ -11,6 +11,7 @@ use crate::job::{self, JobOwner};
 use operator_api::crd::{
     ConsulCluster, ConsulRestore, ConsulRestoreSpec, JobPhase, RestoreSource, Restored, condition,
 };
+use operator_api::k8s::annotation;
 
 /// Annotation of a ConsulCluster that accepts its data without the restore. Its value is the start of the resource's UID, so a
 /// copy in git or in a backup has no effect.
@@ -98,9 +99,7 @@ pub fn decide(input: &Input<'_>) -> Option<Decision> {
 
 fn next(input: &Input<'_>, attempts: &Attempts) -> Decision {
     let cluster = input.cluster;
-    let annotations = cluster.metadata.annotations.as_ref();
-    let confirmation = annotations.and_then(|all| all.get(SKIP));
-    let is_skipped = confirmation.is_some_and(|value| value == short_uid(cluster));
+    let is_skipped = annotation(&cluster.metadata, SKIP) == Some(short_uid(cluster));
     let source = if is_skipped || input.has_reused_volumes {
         None
     } else {

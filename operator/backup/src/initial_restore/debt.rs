@@ -9,6 +9,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use super::recorded;
 use super::status::FAILED;
 use operator_api::crd::{ConsulCluster, condition};
+use operator_api::k8s::annotation;
 
 /// Annotation of the servers' volume claims, or of the pod of an ephemeral server: [`OWED`], or the result of the restore.
 pub const MARK: &str = "consulcluster.dev/initial-restore";
@@ -107,7 +108,7 @@ pub fn is_marked_owed(holder: &ObjectMeta) -> bool {
 }
 
 fn mark(holder: &ObjectMeta) -> Option<&str> {
-    holder.annotations.as_ref()?.get(MARK).map(String::as_str)
+    annotation(holder, MARK)
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ use crate::names;
 use crate::objects::Kind;
 use crate::snapshot::TokenState;
 use operator_api::crd::{Stage, condition};
+use operator_api::k8s::annotation;
 use operator_apply::Write;
 use operator_backup::initial_restore::{
     self, Action, Attempts, Debt, Decision, Input, MARK, OWED, REUSED,
@@ -120,8 +121,4 @@ fn has_reused_volumes(context: &Context<'_>) -> bool {
     servers
         .filter_map(|answers| answers.raft.as_ref())
         .any(|raft| raft.term > FIRST_TERM)
-}
-
-fn annotation<'a>(holder: &'a ObjectMeta, key: &str) -> Option<&'a str> {
-    holder.annotations.as_ref()?.get(key).map(String::as_str)
 }
