@@ -200,7 +200,7 @@ pub(super) const ROWS: &[Row] = &[
     same("GET", "/v1/session/node/", "go"),
     same("PUT", "/v1/session/renew/", "go python node"),
     differs("GET", "/v1/snapshot", "go curl", "[consulcluster's format](../operate/backup.md#snapshot-formats), which Consul cannot restore; Consul's CLI can save the file"),
-    differs("PUT", "/v1/snapshot", "go curl", "accepts unencrypted snapshots of consulcluster and of Consul; the response lists skipped Consul objects; all objects get the index of the restore"),
+    differs("PUT", "/v1/snapshot", "go curl", "accepts snapshots of consulcluster and of Consul, unless they are encrypted; the response lists skipped Consul objects; all objects get the index of the restore"),
     same("GET", "/v1/status/leader", "go python node"),
     same("GET", "/v1/status/peers", "go python node curl"),
     differs("PUT", "/v1/txn", "go python node curl", "a node's name takes precedence over its ID; an empty operation fails; values are base64, not arrays of bytes; definitions of checks take `Interval`, not `IntervalDuration`; results omit a newly assigned virtual IP"),
