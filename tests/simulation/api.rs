@@ -74,7 +74,7 @@ pub(crate) async fn serve(
         date: "",
     };
     let server = Server::new(Parts {
-        api: node.clone(),
+        node: node.clone(),
         settings: http::Settings::new(config, node.id(), build),
         metrics: Arc::new(metrics),
         env,

@@ -7,7 +7,7 @@ use futures::future::{Either, ready};
 
 use super::error::Error;
 use super::request::Params;
-use super::{Api, Server, Settings};
+use super::{Context, Settings};
 use agent_env::Random;
 use agent_node::translate;
 use agent_node::{self as node, CacheControl, Consistency, Found, ReadOptions, Reply};
@@ -35,15 +35,11 @@ impl Read {
     ///
     /// # Errors
     /// 400 for invalid parameters.
-    pub(super) fn new<A: Api>(
-        server: &Server<A>,
-        params: &Params,
-        query: &Query,
-    ) -> Result<Self, Error> {
-        let settings = server.settings();
+    pub(super) fn new(context: &Context, params: &Params, query: &Query) -> Result<Self, Error> {
+        let settings = context.settings();
         check_scope(settings, params)?;
         let mut read = Self {
-            options: options(settings, server.random(), params)?,
+            options: options(settings, context.random(), params)?,
             cache: None,
             has_effective: has_effective(query),
         };
@@ -55,7 +51,7 @@ impl Read {
             } else {
                 CacheControl::default()
             };
-            read.use_cache(server, params, control);
+            read.use_cache(context, params, control);
         }
 
         let options = &mut read.options;
@@ -76,25 +72,22 @@ impl Read {
     ///
     /// # Errors
     /// 400 for invalid parameters.
-    pub(super) fn for_prepared_query<A: Api>(
-        server: &Server<A>,
-        params: &Params,
-    ) -> Result<Self, Error> {
+    pub(super) fn for_prepared_query(context: &Context, params: &Params) -> Result<Self, Error> {
         let mut read = Self {
-            options: options_without_wait(server, params)?,
+            options: options_without_wait(context, params)?,
             cache: None,
             has_effective: true,
         };
-        read.use_cache(server, params, params.cache_control);
+        read.use_cache(context, params, params.cache_control);
         Ok(read)
     }
 
-    fn use_cache<A: Api>(&mut self, server: &Server<A>, params: &Params, control: CacheControl) {
-        if !(server.settings().use_cache && params.has("cached")) {
+    fn use_cache(&mut self, context: &Context, params: &Params, control: CacheControl) {
+        if !(context.settings().use_cache && params.has("cached")) {
             return;
         }
         self.cache = Some(control);
-        if has_own_state(server) && self.options.consistency == Consistency::Default {
+        if has_own_state(context) && self.options.consistency == Consistency::Default {
             // A server uses its own state as the cache, and the time since the last leader contact counts as the entry's age.
             // While that age is within `stale-if-error`, the server does not try to reach the leader, because it has no contact
             // with the leader anyway.
@@ -116,28 +109,28 @@ impl Read {
     }
 
     /// Waits until the query can be answered.
-    pub(super) fn find<'a, A: Api>(
+    pub(super) fn find<'a>(
         &'a self,
-        server: &'a Server<A>,
+        context: &'a Context,
         query: &'a Query,
     ) -> impl Future<Output = Result<Found, node::Error>> + Send + 'a {
         if self.blocks() {
-            Either::Left(Box::pin(self.find_until_shutdown(server, query)))
+            Either::Left(Box::pin(self.find_until_shutdown(context, query)))
         } else {
-            Either::Right(server.api().find(query, &self.options, self.cache))
+            Either::Right(context.node().find(query, &self.options, self.cache))
         }
     }
 
     /// Runs a blocking query. The shutdown ends its wait like a timeout, also if the query waits at another agent.
-    async fn find_until_shutdown<A: Api>(
+    async fn find_until_shutdown(
         &self,
-        server: &Server<A>,
+        context: &Context,
         query: &Query,
     ) -> Result<Found, node::Error> {
         tokio::select! {
             biased;
-            found = server.api().find(query, &self.options, self.cache) => return found,
-            () = server.shutdown().cancelled() => {}
+            found = context.node().find(query, &self.options, self.cache) => return found,
+            () = context.shutdown().cancelled() => {}
         }
 
         // Boxed, so that it takes no memory during the wait.
@@ -146,14 +139,14 @@ impl Read {
                 wait: Duration::ZERO,
                 ..self.options.clone()
             };
-            server.api().find(query, &options, self.cache).await
+            context.node().find(query, &options, self.cache).await
         })
         .await
     }
 
     /// Builds the response headers for a result with this index.
-    pub(super) fn headers<A: Api>(&self, server: &Server<A>, found: &Found, index: u64) -> Headers {
-        let is_own = has_own_state(server) && self.options.consistency == Consistency::Stale;
+    pub(super) fn headers(&self, context: &Context, found: &Found, index: u64) -> Headers {
+        let is_own = has_own_state(context) && self.options.consistency == Consistency::Stale;
         let age = if is_own {
             Some(found.last_contact)
         } else {
@@ -164,7 +157,7 @@ impl Read {
             cached: self
                 .cache
                 .map(|_| (age.is_some(), age.unwrap_or_default().as_secs())),
-            translated: server.settings().translate_wan_addrs,
+            translated: context.settings().translate_wan_addrs,
             ..Headers::new(
                 index,
                 found.known_leader,
@@ -175,50 +168,50 @@ impl Read {
     }
 }
 
-fn has_own_state<A: Api>(server: &Server<A>) -> bool {
-    server.settings().server && !server.is_remote_datacenter()
+fn has_own_state(context: &Context) -> bool {
+    context.settings().server && !context.is_remote_datacenter()
 }
 
 /// Translates the addresses in an answer to WAN addresses, if that is enabled and the answer is from another datacenter.
-pub(super) fn translated<A: Api>(server: &Server<A>, mut answer: Answer) -> Answer {
-    if server.settings().translate_wan_addrs && server.is_remote_datacenter() {
+pub(super) fn translated(context: &Context, mut answer: Answer) -> Answer {
+    if context.settings().translate_wan_addrs && context.is_remote_datacenter() {
         translate::to_wan(&mut answer);
     }
     answer
 }
 
 /// Reads from the node. Blocks if the request has `?index=`.
-pub(super) fn read<'s, A: Api>(
-    server: &'s Server<A>,
+pub(super) fn read<'s>(
+    context: &'s Context,
     params: &Params,
     query: Query,
-) -> impl Future<Output = Result<(Answer, Headers), Error>> + Send + use<'s, A> {
-    let read = match Read::new(server, params, &query) {
+) -> impl Future<Output = Result<(Answer, Headers), Error>> + Send + use<'s> {
+    let read = match Read::new(context, params, &query) {
         Ok(read) => read,
         Err(error) => return Either::Right(Either::Left(ready(Err(error)))),
     };
 
     if read.cache.is_some() || read.blocks() {
         return Either::Right(Either::Right(Box::pin(async move {
-            let found = read.find(server, &query).await?;
-            let headers = read.headers(server, &found, found.index(&query));
+            let found = read.find(context, &query).await?;
+            let headers = read.headers(context, &found, found.index(&query));
             // Boxed, so that it takes no memory while a blocking query waits.
             let reply = Box::pin(found.reply(&query)).await;
             Ok((
-                translated(server, reply.answer),
-                headers.filtered(server, reply.filtered),
+                translated(context, reply.answer),
+                headers.filtered(context, reply.filtered),
             ))
         })));
     }
 
     let has_effective = read.has_effective;
     let consistency = read.consistency();
-    let reply = server.api().read(query, read.options);
+    let reply = context.node().read(query, read.options);
     Either::Left(reply.map(move |reply| {
         let reply = reply?;
         let headers = Headers {
             has_effective,
-            translated: server.settings().translate_wan_addrs,
+            translated: context.settings().translate_wan_addrs,
             ..Headers::new(
                 reply.index,
                 reply.known_leader,
@@ -227,47 +220,47 @@ pub(super) fn read<'s, A: Api>(
             )
         };
         Ok((
-            translated(server, reply.answer),
-            headers.filtered(server, reply.filtered),
+            translated(context, reply.answer),
+            headers.filtered(context, reply.filtered),
         ))
     }))
 }
 
 /// Like [`read`], but without a leader it returns the last result that this agent knows.
-pub(super) async fn read_or_last_known<A: Api>(
-    server: &Server<A>,
+pub(super) async fn read_or_last_known(
+    context: &Context,
     params: &Params,
     query: Query,
 ) -> Result<(Answer, Headers), Error> {
-    let mut cached = Read::new(server, params, &query)?;
-    if cached.consistency() != Consistency::Default || !server.settings().use_cache {
-        return read(server, params, query).await;
+    let mut cached = Read::new(context, params, &query)?;
+    if cached.consistency() != Consistency::Default || !context.settings().use_cache {
+        return read(context, params, query).await;
     }
 
     cached.cache = Some(CacheControl::default());
     cached.options.consistency = Consistency::Stale;
     let asks_leader = if cached.blocks() {
         false
-    } else if has_own_state(server) {
-        server.api().leader_address().await?.is_some()
+    } else if has_own_state(context) {
+        context.node().route().leader_address().await?.is_some()
     } else {
         // This read also keeps the entry in the cache, so that it is available during an outage. Only the first lookup reaches
         // the servers.
-        cached.find(server, &query).await?.known_leader
+        cached.find(context, &query).await?.known_leader
     };
 
     // Prefer the leader, because the cache may lack a write that the caller has just made.
     if asks_leader {
-        match read(server, params, query.clone()).await {
+        match read(context, params, query.clone()).await {
             Err(error) if error.status.is_server_error() => {}
             result => return result,
         }
     }
 
-    let found = cached.find(server, &query).await?;
-    let headers = cached.headers(server, &found, found.index(&query));
+    let found = cached.find(context, &query).await?;
+    let headers = cached.headers(context, &found, found.index(&query));
     let reply = found.reply(&query).await;
-    Ok((reply.answer, headers.filtered(server, reply.filtered)))
+    Ok((reply.answer, headers.filtered(context, reply.filtered)))
 }
 
 /// Refuses `?ns=` and `?partition=`, which need Consul Enterprise.
@@ -286,18 +279,18 @@ pub(super) fn check_scope(_: &Settings, params: &Params) -> Result<(), Error> {
 }
 
 /// The reply to a query that never blocks, and its consistency mode: `?index=` and `?wait=` are ignored.
-pub(super) async fn reply_now<A: Api>(
-    server: &Server<A>,
+pub(super) async fn reply_now(
+    context: &Context,
     params: &Params,
     query: Query,
 ) -> Result<(Reply, Consistency), Error> {
-    let options = options_without_wait(server, params)?;
+    let options = options_without_wait(context, params)?;
     let consistency = options.consistency;
-    Ok((server.api().read(query, options).await?, consistency))
+    Ok((context.node().read(query, options).await?, consistency))
 }
 
-fn options_without_wait<A: Api>(server: &Server<A>, params: &Params) -> Result<ReadOptions, Error> {
-    let mut options = options(server.settings(), server.random(), params)?;
+fn options_without_wait(context: &Context, params: &Params) -> Result<ReadOptions, Error> {
+    let mut options = options(context.settings(), context.random(), params)?;
     options.min_index = 0;
     options.wait = Duration::ZERO;
     Ok(options)
@@ -306,12 +299,12 @@ fn options_without_wait<A: Api>(server: &Server<A>, params: &Params) -> Result<R
 /// Reads more data for a response, without blocking.
 ///
 /// Uses the consistency mode of the first read, so that this read does not miss data that the first one found.
-pub(super) async fn read_now<A: Api>(
-    server: &Server<A>,
+pub(super) async fn read_now(
+    context: &Context,
     params: &Params,
     query: Query,
 ) -> Result<Answer, Error> {
-    let (reply, _) = reply_now(server, params, query).await?;
+    let (reply, _) = reply_now(context, params, query).await?;
     Ok(reply.answer)
 }
 

@@ -7,11 +7,11 @@
 use futures::future::{Either, select};
 use hyper::StatusCode;
 
+use crate::Context;
 use crate::blocking::{read, read_now};
 use crate::error::Error;
 use crate::request::Params;
 use crate::server::restrictions::check_path;
-use crate::{Api, Server};
 use agent_state::{Answer, KvForm, KvPageQuery, KvStart, Query};
 use agent_types::key::{has_extra_slashes, top_folder, without_extra_slashes};
 
@@ -71,8 +71,8 @@ pub(super) fn needs_lookup(name: &str, params: &Params) -> bool {
 ///
 /// # Errors
 /// 400 for an ambiguous write, 403 if `block_endpoints` has the key, and the errors of a read.
-pub(super) async fn resolve<A: Api>(
-    server: &Server<A>,
+pub(super) async fn resolve(
+    context: &Context,
     params: &Params,
     name: String,
     action: Action,
@@ -87,7 +87,7 @@ pub(super) async fn resolve<A: Api>(
         Action::Read(_) => params,
         Action::Write | Action::Delete(_) => &leader,
     };
-    let keys = StoredKeys { server, params };
+    let keys = StoredKeys { context, params };
     let key = if keys.keeps_leading_slash(&name, action.extent()).await? {
         name
     } else {
@@ -96,42 +96,42 @@ pub(super) async fn resolve<A: Api>(
     if action == Action::Delete(Extent::Prefix) && has_extra_slashes(&key) {
         keys.check_one_spelling(&key).await?;
     }
-    check_path(server.settings(), &format!("/v1/kv/{key}"))?;
+    check_path(context.settings(), &format!("/v1/kv/{key}"))?;
     Ok(key)
 }
 
 /// Like [`resolve`] for a read. A blocking query for a missing `a//b` first waits until that key or `a/b` is created.
-pub(super) async fn resolve_blocking<A: Api>(
-    server: &Server<A>,
+pub(super) async fn resolve_blocking(
+    context: &Context,
     params: &mut Params,
     name: String,
     extent: Extent,
 ) -> Result<String, Error> {
-    let key = resolve(server, params, name.clone(), Action::Read(extent)).await?;
-    let keys = StoredKeys { server, params };
+    let key = resolve(context, params, name.clone(), Action::Read(extent)).await?;
+    let keys = StoredKeys { context, params };
     let is_decided =
         !params.has("index") || !has_extra_slashes(&key) || keys.has(&key, extent).await?;
     if is_decided {
         return Ok(key);
     }
 
-    let wait = |key: &str| Box::pin(read(server, params, extent.query(key)));
+    let wait = |key: &str| Box::pin(read(context, params, extent.query(key)));
     let both = select(wait(&key), wait(&without_extra_slashes(&key)));
     if let Either::Right((Err(_), literal)) = both.await {
         // The token may read only the literal name. The read that follows reports an error of this wait.
         let _ = literal.await;
     }
     params.put_first("index", "0");
-    resolve(server, params, name, Action::Read(extent)).await
+    resolve(context, params, name, Action::Read(extent)).await
 }
 
 /// The keys that the token of a request can see.
-struct StoredKeys<'a, A: Api> {
-    server: &'a Server<A>,
+struct StoredKeys<'a> {
+    context: &'a Context,
     params: &'a Params,
 }
 
-impl<A: Api> StoredKeys<'_, A> {
+impl StoredKeys<'_> {
     /// Whether `name` is stored with its leading slash. A new key follows the other keys of its top folder, so that a program
     /// finds all its keys in one listing.
     async fn keeps_leading_slash(&self, name: &str, extent: Extent) -> Result<bool, Error> {
@@ -199,7 +199,7 @@ impl<A: Api> StoredKeys<'_, A> {
     }
 
     async fn has(&self, name: &str, extent: Extent) -> Result<bool, Error> {
-        match read_now(self.server, self.params, extent.query(name)).await {
+        match read_now(self.context, self.params, extent.query(name)).await {
             Ok(Answer::KvPage(page)) => Ok(!page.keys.is_empty()),
             Ok(answer) => Ok(matches!(answer, Answer::Kv(Some(_)))),
             // The request itself is authorized for the key that it ends up with.

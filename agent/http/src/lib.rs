@@ -27,9 +27,7 @@ use bytes::Bytes;
 use futures::stream::BoxStream;
 
 use agent_log::audit::AuditLog;
-use agent_node::Gauge;
 
-mod api;
 mod blocking;
 mod compact_json;
 mod endpoints;
@@ -52,16 +50,13 @@ mod sharing;
 mod tests;
 
 pub use agent_env::InProcess;
-pub use api::Api;
 pub use endpoints::host::process as process_gauges;
+use server::Context;
 pub use server::listen::{BindError, UnixSocket, bind};
 pub use server::route::{endpoint_of, endpoints};
-pub use server::{Parts, Server};
+pub use server::{Context as Server, Parts};
 pub use settings::debug_config;
 pub use settings::{Build, Settings};
-
-/// A function that returns the current value of every gauge.
-pub type GaugeSource = Box<dyn Fn() -> Vec<Gauge> + Send + Sync>;
 
 /// The API's interface to the process that runs the node.
 pub trait Process: Send + Sync {

@@ -1,9 +1,9 @@
 //! `?near=NODE`: sorts results by round-trip time from a node, nearest first.
 
+use super::Context;
 use super::blocking::read_now;
 use super::error::Error;
 use super::request::Params;
-use super::{Api, Server};
 use agent_state::{Answer, Query};
 use agent_types::coordinate::RttOrder;
 
@@ -17,18 +17,15 @@ pub(super) struct NearSort(Option<RttOrder>);
 
 impl NearSort {
     /// Builds the order from the request's `?near=`. Results stay unsorted if that node has no network coordinates.
-    pub(super) async fn from_params<A: Api>(
-        server: &Server<A>,
-        params: &Params,
-    ) -> Result<Self, Error> {
+    pub(super) async fn from_params(context: &Context, params: &Params) -> Result<Self, Error> {
         let node: &str = match params.get("near").unwrap_or_default() {
             // Coordinates of different datacenters cannot be compared.
-            _ if server.is_remote_datacenter() => return Ok(Self(None)),
+            _ if context.is_remote_datacenter() => return Ok(Self(None)),
             "" => return Ok(Self(None)),
-            AGENT => &server.settings().node_name,
+            AGENT => &context.settings().node_name,
             node => node,
         };
-        let Answer::Coordinates(rows) = read_now(server, params, Query::Coordinates).await? else {
+        let Answer::Coordinates(rows) = read_now(context, params, Query::Coordinates).await? else {
             return Err(super::endpoints::catalog::unexpected());
         };
         let places = rows.iter().map(|row| (row.node.as_str(), &row.place));

@@ -17,7 +17,7 @@ use super::response::{self, Body, Response, Value};
 use super::server::gzip;
 use super::server::http1::ENTITY_TAG;
 use super::server::now;
-use super::{Api, Server, Settings};
+use super::{Context, Settings};
 use agent_config::UiConfig;
 
 mod built_in;
@@ -173,8 +173,8 @@ fn render(index: &File, data: &serde_json::Value) -> Result<File, Error> {
 
 /// The template's variables, under Consul's names. `DNSDomain`, `NodeName`, `Release` and `Version` are additions of this
 /// project.
-fn template_data<A: Api>(server: &Server<A>) -> serde_json::Value {
-    let settings = server.settings();
+fn template_data(context: &Context) -> serde_json::Value {
+    let settings = context.settings();
     json!({
         "ACLsEnabled": settings.acl,
         "ContentPath": settings.ui.content_path,
@@ -183,10 +183,10 @@ fn template_data<A: Api>(server: &Server<A>) -> serde_json::Value {
         "LocalDatacenter": settings.datacenter,
         "NodeName": settings.node_name,
         "PeeringEnabled": false,
-        "PrimaryDatacenter": server.primary_datacenter(),
+        "PrimaryDatacenter": context.primary_datacenter(),
         "Release": agent_types::version::AGENT_VERSION,
         "UIConfig": {
-            "dashboard_url_templates": server.process().dashboards(),
+            "dashboard_url_templates": context.process().dashboards(),
             "hcp_enabled": false,
             "metrics_provider": "",
             "metrics_proxy_enabled": false,
@@ -205,11 +205,8 @@ pub(super) fn check_folder(ui: &UiConfig) {
 }
 
 /// The response to a request outside the API.
-pub(super) fn respond<'a, A: Api>(
-    server: &'a Server<A>,
-    request: &Request,
-) -> BoxFuture<'a, Response> {
-    let settings = server.settings();
+pub(super) fn respond<'a>(context: &'a Context, request: &Request) -> BoxFuture<'a, Response> {
+    let settings = context.settings();
     let found = if settings.ui.enabled {
         target(&settings.ui.content_path, &request.path)
     } else {
@@ -232,7 +229,7 @@ pub(super) fn respond<'a, A: Api>(
 
     let name = name.to_owned();
     let known = request.params.get(ENTITY_TAG).map(str::to_owned);
-    let data = template_data(server);
+    let data = template_data(context);
     Box::pin(async move {
         let file = match settings.ui.dir.clone() {
             None => find(None, &name, &data),

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use futures::future::ready;
 
+use super::Context;
 use super::blocking::{Headers, Read};
 use super::error::Error;
 use super::request::Params;
@@ -11,7 +12,6 @@ use super::response::{self, Body, Response};
 use super::result_filter::ResultFilter;
 use super::server::ResponseFuture;
 use super::sharing::{Question, SharedBody};
-use super::{Api, Server};
 use agent_node::Found;
 use agent_node::WholeCatalog;
 use agent_state::{Answer, Query};
@@ -20,16 +20,15 @@ use agent_state::{Answer, Query};
 const SHORT_FILTER_BYTES_MAX: usize = 1024;
 
 /// A function that turns the answer to a read into a response. `T` is the endpoint's context value.
-pub(super) type Render<'s, A, T> =
-    fn(&'s Server<A>, Params, T, Answer, Headers) -> ResponseFuture<'s>;
+pub(super) type Render<'s, T> = fn(&'s Context, Params, T, Answer, Headers) -> ResponseFuture<'s>;
 
 /// A context value that an endpoint passes to its [`Render`] function.
 pub(super) trait Kept: Send {
     /// Renders the response directly from this server's catalog, for a token that may read all of it. Returns `None` if the
     /// endpoint needs the [`Answer`], which holds a copy of, or a counted reference to, each row.
-    fn render_from_catalog<A: Api>(
+    fn render_from_catalog(
         &self,
-        _: &Server<A>,
+        _: &Context,
         _: &Params,
         _: WholeCatalog<'_>,
     ) -> Option<Response> {
@@ -62,15 +61,15 @@ pub(super) enum Shape {
 /// than the query, the parameters and that value. Memory for rendering is allocated after the wait.
 ///
 /// Set `shared_as` if the response depends only on the answer and the parameters, so that requests can share it.
-pub(super) fn read_and_render<'s, A: Api, T: Kept + 's>(
-    server: &'s Server<A>,
+pub(super) fn read_and_render<'s, T: Kept + 's>(
+    context: &'s Context,
     params: Params,
     query: Result<(Query, T), Error>,
     shared_as: Option<Shape>,
-    render: Render<'s, A, T>,
+    render: Render<'s, T>,
 ) -> ResponseFuture<'s> {
     let prepared =
-        query.and_then(|(query, with)| Ok((Read::new(server, &params, &query)?, query, with)));
+        query.and_then(|(query, with)| Ok((Read::new(context, &params, &query)?, query, with)));
     let (read, query, with) = match prepared {
         Ok(prepared) => prepared,
         Err(error) => return Box::pin(ready(Err(error))),
@@ -78,12 +77,12 @@ pub(super) fn read_and_render<'s, A: Api, T: Kept + 's>(
     // Register for a shared body before blocking, so that the first request to wake up sees that others need the same body.
     let question = read
         .blocks()
-        .then(|| question(server, &params, &query, shared_as))
+        .then(|| question(context, &params, &query, shared_as))
         .flatten();
     Box::pin(async move {
-        let found = read.find(server, &query).await?;
+        let found = read.find(context, &query).await?;
         let request = Request {
-            server,
+            context,
             params,
             query,
             read,
@@ -94,8 +93,8 @@ pub(super) fn read_and_render<'s, A: Api, T: Kept + 's>(
 }
 
 /// Returns the entry through which requests with this query and these parameters share a body, or `None` if they cannot.
-fn question<A: Api>(
-    server: &Server<A>,
+fn question(
+    context: &Context,
     params: &Params,
     query: &Query,
     shape: Option<Shape>,
@@ -112,28 +111,28 @@ fn question<A: Api>(
         .filter(|(name, _)| is_of_body(name))
         .collect();
     agent_state::encoding::append(&(query, params), &mut key);
-    Some(server.questions().join(&key))
+    Some(context.questions().join(&key))
 }
 
 /// A request whose blocking wait has ended.
-struct Request<'s, A> {
-    server: &'s Server<A>,
+struct Request<'s> {
+    context: &'s Context,
     params: Params,
     query: Query,
     read: Read,
     question: Option<Arc<Question>>,
 }
 
-impl<'s, A: Api> Request<'s, A> {
+impl<'s> Request<'s> {
     async fn respond<T: Kept>(
         self,
         found: Found,
         with: T,
         shared_as: Option<Shape>,
-        render: Render<'s, A, T>,
+        render: Render<'s, T>,
     ) -> Result<Response, Error> {
         let Self {
-            server,
+            context,
             params,
             query,
             read,
@@ -146,10 +145,10 @@ impl<'s, A: Api> Request<'s, A> {
         let is_large = found.is_large(&query) || has_long_filter;
         if is_large {
             agent_env::move_to_pool().await;
-            question = question.or_else(|| self::question(server, &params, &query, shared_as));
+            question = question.or_else(|| self::question(context, &params, &query, shared_as));
         }
 
-        let headers = read.headers(server, &found, found.index(&query));
+        let headers = read.headers(context, &found, found.index(&query));
         let mut place = match &question {
             Some(question) => Some(question.lock(found.version(&query)).await),
             None => None,
@@ -157,27 +156,27 @@ impl<'s, A: Api> Request<'s, A> {
         if let Some((body, is_filtered)) = place.as_deref().and_then(|place| place.as_ref()?.get())
         {
             return Ok(headers
-                .filtered(server, is_filtered)
+                .filtered(context, is_filtered)
                 .add_to(response::with_json(body)));
         }
 
         let mut memory = None;
         if is_large {
             agent_env::move_to_pool().await;
-            memory = Some(server.memory().reserve(found.bytes(&query)).await);
+            memory = Some(context.memory().reserve(found.bytes(&query)).await);
             agent_env::move_to_pool().await;
         }
 
         let catalog = found.whole_catalog();
-        let direct = catalog.and_then(|store| with.render_from_catalog(server, &params, store));
+        let direct = catalog.and_then(|store| with.render_from_catalog(context, &params, store));
         let (response, is_filtered) = match direct {
-            Some(response) => (headers.filtered(server, false).add_to(response), false),
+            Some(response) => (headers.filtered(context, false).add_to(response), false),
             None => {
                 let reply = found.reply_here(&query);
-                let answer = super::blocking::translated(server, reply.answer);
-                let headers = headers.filtered(server, reply.filtered);
+                let answer = super::blocking::translated(context, reply.answer);
+                let headers = headers.filtered(context, reply.filtered);
                 (
-                    render(server, params, with, answer, headers).await?,
+                    render(context, params, with, answer, headers).await?,
                     reply.filtered,
                 )
             }
@@ -186,7 +185,7 @@ impl<'s, A: Api> Request<'s, A> {
         if response.status.is_success()
             && let Some(place) = &mut place
         {
-            **place = SharedBody::of(&response.body, is_filtered, server.memory());
+            **place = SharedBody::of(&response.body, is_filtered, context.memory());
         }
         if let (Body::List(list), Some(memory)) = (&response.body, memory) {
             list.hold(memory, question);

@@ -22,14 +22,14 @@ use super::request::{Params, Request};
 use super::response::{self, Response, Value};
 use super::result_filter::ResultFilter;
 use super::sharing::{Memory, Questions};
-use super::{Api, Process, Settings, near_sort, pages};
+use super::{Process, Settings, near_sort, pages};
 use agent_acl::Permissions;
 use agent_env::connection_limit::{ConnectionLimit, ConnectionPermit, refuse};
 use agent_env::{Env, Listener, Random};
 use agent_local::LocalView;
 use agent_metrics::{Metrics, Timer};
-use agent_node as node;
 use agent_node::prepared::AgentGrant;
+use agent_node::{self as node, Node};
 use agent_state::{Command, Outcome};
 use agent_state::{Prefetch, prefetch};
 use audit::Auditor;
@@ -67,9 +67,9 @@ const REFUSAL: &str = "HTTP/1.1 429 Too Many Requests\r\nContent-Type: text/plai
 pub(super) type ResponseFuture<'a> = BoxFuture<'a, Result<Response, Error>>;
 
 /// The dependencies of a [`Server`].
-pub struct Parts<A> {
+pub struct Parts {
     /// The node.
-    pub api: A,
+    pub node: Node,
     /// Random numbers for jitter and session ids; the clock.
     pub env: Env,
     /// Configuration.
@@ -83,23 +83,23 @@ pub struct Parts<A> {
 }
 
 /// The HTTP API, for any number of listeners.
-pub struct Server<A> {
-    api: A,
-    /// The datacenter that `api` reads and writes, if it is not this agent's.
+pub struct Context {
+    node: Node,
+    /// The datacenter that `node` reads and writes, if it is not this agent's.
     remote_datacenter: Option<String>,
     /// The permissions of the request's token. They deny everything unless this agent has resolved the token.
     permissions: Permissions,
-    context: Arc<ServerContext>,
+    shared: Arc<Shared>,
 }
 
 /// State shared by all requests, regardless of their datacenter and token.
-struct ServerContext {
+struct Shared {
     env: Env,
     settings: Settings,
     metrics: Arc<Metrics>,
     process: Arc<dyn Process>,
     shutdown: CancellationToken,
-    /// See [`Server::end_keep_alive`].
+    /// See [`Context::end_keep_alive`].
     keeps_alive: AtomicBool,
     connections: TaskTracker,
     auditor: Option<Arc<Auditor>>,
@@ -113,9 +113,9 @@ struct ServerContext {
     writes: node::WriteTimers,
 }
 
-impl<A: Api> Server<A> {
+impl Context {
     /// Creates a server that does not listen yet.
-    pub fn new(parts: Parts<A>) -> Arc<Self> {
+    pub fn new(parts: Parts) -> Arc<Self> {
         let timers = ENDPOINTS.iter().map(|endpoint| {
             let path = endpoint.pattern.trim_start_matches('/').replace('/', "_");
             let timer = |method: &&str| {
@@ -127,7 +127,7 @@ impl<A: Api> Server<A> {
         });
         let timers = timers.collect();
         let Parts {
-            api,
+            node,
             env,
             settings,
             metrics,
@@ -140,13 +140,13 @@ impl<A: Api> Server<A> {
         let permissions = if settings.acl {
             Permissions::Unresolved
         } else {
-            api.permissions_without_token()
+            node.permissions_without_token()
         };
         Arc::new(Self {
-            api,
+            node,
             remote_datacenter: None,
             permissions,
-            context: Arc::new(ServerContext {
+            shared: Arc::new(Shared {
                 auditor: process
                     .audit_log()
                     .map(|log| Auditor::new(log, env.clone())),
@@ -170,19 +170,22 @@ impl<A: Api> Server<A> {
 
     /// Returns a handle for requests to the given datacenter.
     pub(super) fn for_datacenter(&self, datacenter: &str) -> Self {
-        let is_own = datacenter == self.context.settings.datacenter;
+        let is_own = datacenter == self.shared.settings.datacenter;
         Self {
-            api: self.api.for_datacenter(datacenter),
+            node: self.node.for_datacenter(datacenter),
             remote_datacenter: (!is_own).then(|| datacenter.to_owned()),
             permissions: self.permissions.clone(),
-            context: self.context.clone(),
+            shared: self.shared.clone(),
         }
     }
 
     /// The primary datacenter. The servers' setting takes precedence, because clients often have none.
     pub(super) fn primary_datacenter(&self) -> String {
-        let configured = || self.context.settings.primary_datacenter.clone();
-        self.api.announced_primary().unwrap_or_else(configured)
+        let configured = || self.shared.settings.primary_datacenter.clone();
+        self.node
+            .membership()
+            .announced_primary()
+            .unwrap_or_else(configured)
     }
 
     /// Whether requests go to the primary datacenter.
@@ -193,10 +196,10 @@ impl<A: Api> Server<A> {
     /// Returns a handle that uses the given token.
     pub(super) fn with_token(&self, secret: &str) -> Self {
         Self {
-            api: self.api.with_token(secret),
+            node: self.node.with_token(secret),
             remote_datacenter: self.remote_datacenter.clone(),
             permissions: Permissions::Unresolved,
-            context: self.context.clone(),
+            shared: self.shared.clone(),
         }
     }
 
@@ -205,7 +208,7 @@ impl<A: Api> Server<A> {
     /// # Errors
     /// 403 if the token no longer exists.
     pub(super) async fn with_current_permissions(&self) -> Result<Self, Error> {
-        let permissions = self.api.permissions().await?;
+        let permissions = self.node.permissions().await?;
         Ok(Self {
             permissions,
             ..self.for_datacenter(self.datacenter())
@@ -215,14 +218,14 @@ impl<A: Api> Server<A> {
     /// Returns a handle with the agent's own permissions, regardless of the request's token.
     pub(super) fn as_agent(&self, grant: AgentGrant) -> Self {
         Self {
-            api: self.api.as_agent(grant),
+            node: self.node.as_agent(grant),
             remote_datacenter: self.remote_datacenter.clone(),
             permissions: Permissions::Unresolved,
-            context: self.context.clone(),
+            shared: self.shared.clone(),
         }
     }
 
-    /// Serves several listeners until the shutdown; see [`Server::serve`].
+    /// Serves several listeners until the shutdown; see [`Context::serve`].
     pub async fn run(self: Arc<Self>, listeners: Vec<Box<dyn Listener>>) {
         let served = listeners.into_iter().map(|l| self.clone().serve(l));
         futures::future::join_all(served).await;
@@ -230,8 +233,8 @@ impl<A: Api> Server<A> {
 
     /// Serves a listener until the shutdown, then waits a bounded time for its requests to finish.
     pub async fn serve(self: Arc<Self>, mut listener: Box<dyn Listener>) {
-        let shutdown = self.context.shutdown.clone();
-        let connections = &self.context.connections;
+        let shutdown = self.shared.shutdown.clone();
+        let connections = &self.shared.connections;
         loop {
             let accepted = tokio::select! {
                 biased;
@@ -242,7 +245,7 @@ impl<A: Api> Server<A> {
                 Ok((stream, from)) => match self.connection_permit(from) {
                     Some(permit) => {
                         let serving = connection::serve(self.clone(), stream, from, permit);
-                        let threads = &self.context.env.threads;
+                        let threads = &self.shared.env.threads;
                         threads.spawn_connection(connections.track_future(serving));
                     }
                     None => drop(connections.spawn(refuse(stream, REFUSAL))),
@@ -259,36 +262,36 @@ impl<A: Api> Server<A> {
 
     /// Waits until no connection is open.
     pub async fn connections_closed(&self) {
-        self.context.connections.close();
-        self.context.connections.wait().await;
+        self.shared.connections.close();
+        self.shared.connections.wait().await;
     }
 
     /// Sends `Connection: close` with every further response, because the agent will stop soon. A client that has read this
     /// header sends its next request on a new connection, so that the request cannot cross with the end of the old one.
     pub fn end_keep_alive(&self) {
-        self.context.keeps_alive.store(false, Ordering::Relaxed);
+        self.shared.keeps_alive.store(false, Ordering::Relaxed);
     }
 
     /// Whether a connection may stay open after a response.
     fn keeps_alive(&self) -> bool {
-        self.context.keeps_alive.load(Ordering::Relaxed) && !self.context.shutdown.is_cancelled()
+        self.shared.keeps_alive.load(Ordering::Relaxed) && !self.shared.shutdown.is_cancelled()
     }
 
     /// Counts a new connection; `None` if this client, or all clients together, have reached the limit.
     pub(super) fn connection_permit(&self, from: SocketAddr) -> Option<ConnectionPermit> {
-        let max = self.context.settings.http_max_conns_per_client;
+        let max = self.shared.settings.http_max_conns_per_client;
         // Unix sockets have no client address to count by; the file's permissions restrict them.
         let max = if from == agent_env::NO_ADDRESS {
             0
         } else {
             max
         };
-        self.context.seats.take(from.ip(), max)
+        self.shared.seats.take(from.ip(), max)
     }
 
     /// Whether requests are recorded in an audit log.
     fn is_audited(&self) -> bool {
-        self.context.auditor.is_some()
+        self.shared.auditor.is_some()
     }
 
     /// Handles one request.
@@ -298,7 +301,7 @@ impl<A: Api> Server<A> {
         http1: Http1Stream,
         from: SocketAddr,
     ) -> BoxFuture<'_, Response> {
-        match &self.context.auditor {
+        match &self.shared.auditor {
             None => self.respond_unaudited(head, http1, from),
             Some(auditor) => self.respond_audited(auditor, head, http1, from),
         }
@@ -413,7 +416,7 @@ impl<A: Api> Server<A> {
         let to = destination(self.settings(), endpoint.route, method, requested);
 
         let finish = move |answer: Result<Response, Error>| {
-            self.context.timers[at][by_method].record(started.elapsed());
+            self.shared.timers[at][by_method].record(started.elapsed());
             let mut response = answer.unwrap_or_else(|error| {
                 if error.status.is_server_error() {
                     tracing::error!(
@@ -454,7 +457,7 @@ impl<A: Api> Server<A> {
     }
 }
 
-impl<A: Api> Server<A> {
+impl Context {
     /// Whether a request has a token, including the implicit anonymous token.
     fn has_token(&self, request: &Request) -> bool {
         self.has_acls() || !request.token.0.is_empty()
@@ -462,12 +465,12 @@ impl<A: Api> Server<A> {
 
     /// Whether this agent has ACLs enabled, or its servers deny by default.
     pub(super) fn has_acls(&self) -> bool {
-        self.settings().acl || self.api.has_acls()
+        self.settings().acl || self.node.has_acls()
     }
 
     /// The name of the effective ACL default policy. A client inherits the servers' policy only if it is `deny`.
     pub(super) fn default_policy(&self) -> &'static str {
-        if self.api.inherits_policy() {
+        if self.node.inherits_policy() {
             "deny"
         } else {
             self.settings().default_policy
@@ -477,7 +480,7 @@ impl<A: Api> Server<A> {
     /// Whether services may connect when no intention matches: `default_intention_policy`, or else the effective ACL default
     /// policy.
     pub(super) fn intentions_allow_by_default(&self) -> bool {
-        self.settings().intentions_allow_by_default && !self.api.inherits_intention_policy()
+        self.settings().intentions_allow_by_default && !self.node.inherits_intention_policy()
     }
 
     /// Dispatches a request to its datacenter, with its token's permissions if it has one.
@@ -508,7 +511,7 @@ impl<A: Api> Server<A> {
         rest: String,
     ) -> ResponseFuture<'_> {
         Box::pin(async move {
-            let api = self.api.with_token(&request.token.0);
+            let node = self.node.with_token(&request.token.0);
             let permission = match to {
                 Some(Destination::Remote(_)) => authorization::remote_permission(route, method),
                 // A secondary datacenter forwards most ACL writes to the primary.
@@ -526,21 +529,21 @@ impl<A: Api> Server<A> {
             let permissions = match permission {
                 Permission::Public | Permission::CheckedByServer => Permissions::Unresolved,
                 Permission::Host(resource, access) => {
-                    Box::pin(self.authorize_host(&api, resource, access)).await?;
+                    Box::pin(self.authorize_host(&node, resource, access)).await?;
                     Permissions::Unresolved
                 }
-                Permission::Diagnosis => Box::pin(self.authorize_diagnosis(&api)).await?,
-                Permission::Report => Box::pin(api.permissions_of_report()).await?,
+                Permission::Diagnosis => Box::pin(self.authorize_diagnosis(&node)).await?,
+                Permission::Report => Box::pin(node.permissions_of_report()).await?,
                 Permission::Agent(..) | Permission::CheckedByHandler => {
-                    Box::pin(api.permissions()).await?
+                    Box::pin(node.permissions()).await?
                 }
             };
 
             let server = Self {
-                api,
+                node,
                 permissions,
                 remote_datacenter: self.remote_datacenter.clone(),
-                context: self.context.clone(),
+                shared: self.shared.clone(),
             };
             if let Permission::Agent(resource, access) = permission {
                 server.authorize(resource, &self.settings().node_name, access)?;
@@ -561,9 +564,9 @@ impl<A: Api> Server<A> {
 }
 
 /// Accessors and helpers for handlers.
-impl<A: Api> Server<A> {
-    pub(super) fn api(&self) -> &A {
-        &self.api
+impl Context {
+    pub(super) fn node(&self) -> &Node {
+        &self.node
     }
 
     /// The permissions of the request's token. They deny everything on a route that leaves the check to a server.
@@ -573,12 +576,12 @@ impl<A: Api> Server<A> {
 
     /// The services and checks of this agent, with the permissions of the request's token.
     pub(super) fn local(&self) -> LocalView<'_> {
-        self.api.view(self.permissions.clone())
+        self.node.view(self.permissions.clone())
     }
 
     /// The datacenter that the request goes to.
     pub(super) fn datacenter(&self) -> &str {
-        let own = &self.context.settings.datacenter;
+        let own = &self.shared.settings.datacenter;
         self.remote_datacenter.as_ref().unwrap_or(own)
     }
 
@@ -588,32 +591,32 @@ impl<A: Api> Server<A> {
     }
 
     pub(super) fn settings(&self) -> &Settings {
-        &self.context.settings
+        &self.shared.settings
     }
 
     pub(super) fn random(&self) -> &dyn Random {
-        &*self.context.env.random
+        &*self.shared.env.random
     }
 
     /// Whether long work runs on separate threads. False in a simulation.
     pub(super) fn wants_threads(&self) -> bool {
-        self.context.env.disk.wants_threads()
+        self.shared.env.disk.wants_threads()
     }
 
     pub(super) fn unix_ms(&self) -> u64 {
-        self.context.env.clock.unix_ms()
+        self.shared.env.clock.unix_ms()
     }
 
     pub(super) fn metrics(&self) -> &Metrics {
-        &self.context.metrics
+        &self.shared.metrics
     }
 
     pub(super) fn shared_metrics(&self) -> Arc<Metrics> {
-        self.context.metrics.clone()
+        self.shared.metrics.clone()
     }
 
     pub(super) fn process(&self) -> &Arc<dyn Process> {
-        &self.context.process
+        &self.shared.process
     }
 
     /// Runs work that reads or writes files on another thread, so that a stalled disk holds up no other request.
@@ -621,12 +624,12 @@ impl<A: Api> Server<A> {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Error> {
-        let done = agent_raft::run_blocking(self.context.env.disk.wants_threads(), work).await;
+        let done = agent_raft::run_blocking(self.shared.env.disk.wants_threads(), work).await;
         done.map_err(|error| Error::internal(error.to_string()))
     }
 
     pub(super) fn shutdown(&self) -> &CancellationToken {
-        &self.context.shutdown
+        &self.shared.shutdown
     }
 
     /// A JSON response, indented for `?pretty` and in development mode.
@@ -636,7 +639,7 @@ impl<A: Api> Server<A> {
 
     /// Whether JSON is indented.
     pub(super) fn is_pretty(&self, params: &Params) -> bool {
-        self.context.settings.pretty || params.has("pretty")
+        self.shared.settings.pretty || params.has("pretty")
     }
 
     /// A response with a JSON array, which is streamed if it is long. `show` adds the element of a row.
@@ -657,7 +660,7 @@ impl<A: Api> Server<A> {
         )
     }
 
-    /// As [`Server::list`], for rows of the catalog.
+    /// As [`Context::list`], for rows of the catalog.
     pub(super) fn catalog_list<T: Prefetch + Send + Sync + 'static>(
         &self,
         params: &Params,
@@ -675,7 +678,7 @@ impl<A: Api> Server<A> {
         )
     }
 
-    /// Like [`Server::json`], but faster at the cost of more generated code for each type.
+    /// Like [`Context::json`], but faster at the cost of more generated code for each type.
     pub(super) fn compact_json<T: Serialize + ?Sized>(
         &self,
         params: &Params,
@@ -690,15 +693,15 @@ impl<A: Api> Server<A> {
     }
 
     pub(super) fn questions(&self) -> &Questions {
-        &self.context.questions
+        &self.shared.questions
     }
 
     pub(super) fn memory(&self) -> &Memory {
-        &self.context.memory
+        &self.shared.memory
     }
 
     pub(super) fn summaries(&self) -> &SummaryCache {
-        &self.context.summaries
+        &self.shared.summaries
     }
 
     /// Proposes a command to Raft, and records how long it took.
@@ -706,9 +709,9 @@ impl<A: Api> Server<A> {
         &self,
         command: Command,
     ) -> impl Future<Output = Result<Outcome, node::Error>> + Send {
-        let timer = self.context.writes.of((&command).into());
+        let timer = self.shared.writes.of((&command).into());
         let started = Instant::now();
-        self.api.propose(command).inspect(move |_| {
+        self.node.propose(command).inspect(move |_| {
             if let Some(timer) = timer {
                 timer.record(started.elapsed());
             }

@@ -50,7 +50,7 @@ pub(super) struct Bound {
 /// The running API.
 pub(super) struct Api {
     shutdown: CancellationToken,
-    http: Arc<Server<Node>>,
+    http: Arc<Server>,
     /// The task that owns the HTTP listeners. Connections have their own tasks.
     listeners: JoinHandle<()>,
     grpc: JoinHandle<()>,
@@ -166,7 +166,7 @@ impl Bound {
         let watches = Watches::new(env.clone(), Arc::new(own_api));
         reloader.attach_watches(watches.clone());
         let server = Server::new(Parts {
-            api: node.clone(),
+            node: node.clone(),
             settings: http::Settings::new(&config, node.id(), build),
             metrics,
             env,

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use serde::Serialize;
 
+use crate::Context;
 use crate::response::{Response, Value};
-use crate::{Api, Server};
 use agent_node::{Consistency, Reply};
 use agent_state::{ANONYMOUS_SECRET, GraphQuery, Query};
 
@@ -52,10 +52,10 @@ impl Headers {
     }
 
     /// Records whether ACLs removed entries from the result.
-    pub(crate) fn filtered<A: Api>(self, server: &Server<A>, filtered: bool) -> Self {
+    pub(crate) fn filtered(self, context: &Context, filtered: bool) -> Self {
         Self {
             filtered,
-            anonymous: filtered && is_anonymous(server),
+            anonymous: filtered && is_anonymous(context),
             ..self
         }
     }
@@ -130,11 +130,7 @@ pub(crate) struct BodyMeta {
 
 impl BodyMeta {
     /// Builds the metadata for a response body. `consistency_level` is empty for transactions.
-    pub(crate) fn of<A: Api>(
-        server: &Server<A>,
-        reply: &Reply,
-        consistency_level: &'static str,
-    ) -> Self {
+    pub(crate) fn of(context: &Context, reply: &Reply, consistency_level: &'static str) -> Self {
         Self {
             index: reply.index.max(1),
             last_contact: u64::try_from(reply.last_contact.as_nanos()).unwrap_or(u64::MAX),
@@ -142,25 +138,25 @@ impl BodyMeta {
             consistency_level,
             not_modified: false,
             backend: 0,
-            results_filtered_by_acls: reply.filtered && !is_anonymous(server),
+            results_filtered_by_acls: reply.filtered && !is_anonymous(context),
         }
     }
 }
 
 /// Sets the header for ACL-filtered results on a response that does not use [`Headers`].
-pub(crate) fn mark_filtered<A: Api>(
-    server: &Server<A>,
+pub(crate) fn mark_filtered(
+    context: &Context,
     mut response: Response,
     is_filtered: bool,
 ) -> Response {
-    if is_filtered && !is_anonymous(server) {
+    if is_filtered && !is_anonymous(context) {
         response.set(FILTERED_BY_ACLS, Value::Static("true"));
     }
     response
 }
 
-fn is_anonymous<A: Api>(server: &Server<A>) -> bool {
-    server.api().secret() == ANONYMOUS_SECRET
+fn is_anonymous(context: &Context) -> bool {
+    context.node().secret() == ANONYMOUS_SECRET
 }
 
 /// Adds the leader headers to a response that does not use the rest of [`Headers`].

@@ -9,13 +9,13 @@ use uuid::Uuid;
 
 use super::catalog::unexpected;
 use super::unsupported;
+use crate::Context;
 use crate::blocking::{Headers, check_scope, read};
 use crate::error::Error;
 use crate::json;
 use crate::request::{Params, Request};
 use crate::response::Response;
 use crate::server::route::Acl;
-use crate::{Api, Server};
 use agent_node::ReadOptions;
 use agent_state::{
     AclAnswer, AclCommand, AclGrants, AclPolicy, AclQuery, AclRole, Answer, Command, NodeIdentity,
@@ -48,69 +48,71 @@ const IGNORED_FIELDS: &[&str] = &[
 ];
 
 /// Handles all routes under `/v1/acl/`.
-pub(crate) async fn handle<A: Api>(
-    server: &Server<A>,
+pub(crate) async fn handle(
+    context: &Context,
     route: Acl,
     request: Request,
     rest: String,
 ) -> Result<Response, Error> {
-    if !server.settings().acl {
+    if !context.settings().acl {
         return Err(unsupported::acl_disabled());
     }
-    check_scope(server.settings(), &request.params)?;
+    check_scope(context.settings(), &request.params)?;
     let primary = if replication::is_of_primary(route, request.method.as_str()) {
-        replication::primary(server).await?
+        replication::primary(context).await?
     } else {
         None
     };
-    let server = primary.as_ref().unwrap_or(server);
+    let context = primary.as_ref().unwrap_or(context);
     match route {
-        Acl::Bootstrap => tokens::bootstrap(server, request).await,
-        Acl::Login => login::login(server, request).await,
-        Acl::OidcAuthUrl => login::oidc_auth_url(server, request).await,
-        Acl::OidcCallback => login::oidc_callback(server, request).await,
-        Acl::OidcMethods => login::oidc_methods(server, &request).await,
-        Acl::Logout => login::logout(server, &request).await,
-        Acl::Replication => replication::show(server, &request).await,
-        Acl::Tokens => tokens::list(server, &request).await,
-        Acl::TokenCreate => tokens::create(server, request).await,
-        Acl::TokenSelf => tokens::own(server, &request).await,
-        Acl::Token => tokens::one(server, request, rest).await,
-        Acl::Policies => policies::list(server, &request).await,
-        Acl::PolicyCreate => policies::create(server, request).await,
-        Acl::PolicyByName => objects::show_named::<AclPolicy, A>(server, &request, rest).await,
-        Acl::Policy => policies::one(server, request, rest).await,
-        Acl::Roles => roles::list(server, &request).await,
-        Acl::RoleCreate => roles::create(server, request).await,
-        Acl::RoleByName => objects::show_named::<AclRole, A>(server, &request, rest).await,
-        Acl::Role => roles::one(server, request, rest).await,
-        Acl::AuthMethods => auth_methods::list(server, &request).await,
-        Acl::AuthMethodCreate => auth_methods::create(server, request).await,
-        Acl::AuthMethod => auth_methods::one(server, request, rest).await,
-        Acl::BindingRules => auth_methods::rules(server, &request).await,
-        Acl::BindingRuleCreate => auth_methods::create_rule(server, request).await,
-        Acl::BindingRule => auth_methods::one_rule(server, request, rest).await,
-        Acl::TemplatedPolicies => Ok(templates::list(server, &request)),
-        Acl::TemplatedPolicyByName => templates::named(server, &request, &rest),
-        Acl::TemplatedPolicyPreview => templates::preview(server, request, &rest).await,
+        Acl::Bootstrap => tokens::bootstrap(context, request).await,
+        Acl::Login => login::login(context, request).await,
+        Acl::OidcAuthUrl => login::oidc_auth_url(context, request).await,
+        Acl::OidcCallback => login::oidc_callback(context, request).await,
+        Acl::OidcMethods => login::oidc_methods(context, &request).await,
+        Acl::Logout => login::logout(context, &request).await,
+        Acl::Replication => replication::show(context, &request).await,
+        Acl::Tokens => tokens::list(context, &request).await,
+        Acl::TokenCreate => tokens::create(context, request).await,
+        Acl::TokenSelf => tokens::own(context, &request).await,
+        Acl::Token => tokens::one(context, request, rest).await,
+        Acl::Policies => policies::list(context, &request).await,
+        Acl::PolicyCreate => policies::create(context, request).await,
+        Acl::PolicyByName => objects::show_named::<AclPolicy>(context, &request, rest).await,
+        Acl::Policy => policies::one(context, request, rest).await,
+        Acl::Roles => roles::list(context, &request).await,
+        Acl::RoleCreate => roles::create(context, request).await,
+        Acl::RoleByName => objects::show_named::<AclRole>(context, &request, rest).await,
+        Acl::Role => roles::one(context, request, rest).await,
+        Acl::AuthMethods => auth_methods::list(context, &request).await,
+        Acl::AuthMethodCreate => auth_methods::create(context, request).await,
+        Acl::AuthMethod => auth_methods::one(context, request, rest).await,
+        Acl::BindingRules => auth_methods::rules(context, &request).await,
+        Acl::BindingRuleCreate => auth_methods::create_rule(context, request).await,
+        Acl::BindingRule => auth_methods::one_rule(context, request, rest).await,
+        Acl::TemplatedPolicies => Ok(templates::list(context, &request)),
+        Acl::TemplatedPolicyByName => templates::named(context, &request, &rest),
+        Acl::TemplatedPolicyPreview => templates::preview(context, request, &rest).await,
     }
 }
 
 /// Reads ACL objects for a response, with its headers. Honours the request's consistency mode and `?index=`.
-async fn read_acl<A: Api>(
-    server: &Server<A>,
+async fn read_acl(
+    context: &Context,
     params: &Params,
     query: AclQuery,
 ) -> Result<(AclAnswer, Headers), Error> {
-    match read(server, params, Query::Acl(query)).await? {
+    match read(context, params, Query::Acl(query)).await? {
         (Answer::Acl(answer), headers) => Ok((answer, headers)),
         _ => Err(unexpected()),
     }
 }
 
 /// Reads ACL objects from the leader, in order to change them.
-async fn read_acl_now<A: Api>(server: &Server<A>, query: AclQuery) -> Result<AclAnswer, Error> {
-    let reply = server.api().read(Query::Acl(query), ReadOptions::default());
+async fn read_acl_now(context: &Context, query: AclQuery) -> Result<AclAnswer, Error> {
+    let reply = context
+        .node()
+        .read(Query::Acl(query), ReadOptions::default());
     match reply.await?.answer {
         Answer::Acl(answer) => Ok(answer),
         _ => Err(unexpected()),
@@ -118,8 +120,8 @@ async fn read_acl_now<A: Api>(server: &Server<A>, query: AclQuery) -> Result<Acl
 }
 
 /// Proposes a change; false if the object was modified concurrently.
-async fn change<A: Api>(server: &Server<A>, step: AclCommand) -> Result<bool, Error> {
-    match server.propose(Command::Acl(step)).await? {
+async fn change(context: &Context, step: AclCommand) -> Result<bool, Error> {
+    match context.propose(Command::Acl(step)).await? {
         Outcome::Error {
             code: Refusal::AclChanged,
             ..
@@ -146,11 +148,11 @@ fn changed_again() -> Error {
 }
 
 /// Reads and decodes the request's JSON body.
-async fn decode_body<A: Api, T: DeserializeOwned>(
-    server: &Server<A>,
+async fn decode_body<T: DeserializeOwned>(
+    context: &Context,
     request: &mut Request,
 ) -> Result<T, Error> {
-    let body = request.json_body(server.settings()).await?;
+    let body = request.json_body(context.settings()).await?;
     let decoded = json::decode_strict(&body, IGNORED_FIELDS)?;
     let fields = json::value(&body).map_err(json::undecodable)?;
     check_datacenters("", &fields).map_err(|error| Error::bad_request(error.to_string()))?;
@@ -226,8 +228,8 @@ struct GrantsBody {
 
 impl GrantsBody {
     /// Resolves the names of policies to ids.
-    async fn into_grants<A: Api>(self, server: &Server<A>) -> Result<AclGrants, Error> {
-        let policies = objects::ids_of::<AclPolicy, A>(server, self.policies).await?;
+    async fn into_grants(self, context: &Context) -> Result<AclGrants, Error> {
+        let policies = objects::ids_of::<AclPolicy>(context, self.policies).await?;
         let services = self.serviceidentities.into_iter();
         let nodes = self.nodeidentities.into_iter();
         let templated = self.templatedpolicies.into_iter();

@@ -17,7 +17,7 @@ use crate::request::{Params, Request};
 use crate::response::{Body, Response, Value, empty};
 use crate::result_filter::ResultFilter;
 use crate::server::route::Agent as AgentRoute;
-use crate::{Api, Server, Settings};
+use crate::{Context, Settings};
 use agent_config::discovery;
 use agent_gossip::{JoinError, Member};
 use agent_state::filter::schema;
@@ -86,9 +86,9 @@ impl MemberView {
 }
 
 /// `GET /v1/agent/self`.
-pub(crate) fn self_<A: Api>(server: &Server<A>, request: &Request) -> Response {
-    let settings = server.settings();
-    let mut stats = server.api().info();
+pub(crate) fn self_(context: &Context, request: &Request) -> Response {
+    let settings = context.settings();
+    let mut stats = context.node().info();
     if let Some(build) = stats.get_mut("build") {
         build.insert("revision".to_owned(), settings.build.revision.to_owned());
     }
@@ -103,14 +103,14 @@ pub(crate) fn self_<A: Api>(server: &Server<A>, request: &Request) -> Response {
             version: settings.build.version,
             build_date: settings.build.date,
         },
-        debug_config: server.process().debug_config(settings),
-        coord: server.api().coordinate(),
-        member: MemberView::of(&server.api().local_member()),
+        debug_config: context.process().debug_config(settings),
+        coord: context.node().membership().coordinate(),
+        member: MemberView::of(&context.node().membership().local_member()),
         stats,
-        meta: server.api().meta(),
+        meta: context.node().meta(),
         xds: xds_view(settings),
     };
-    server.json(&request.params, &view)
+    context.json(&request.params, &view)
 }
 
 /// The gRPC ports for proxies and the supported Envoy versions; `None` if gRPC is disabled.
@@ -124,22 +124,22 @@ fn xds_view(settings: &Settings) -> Option<serde_json::Value> {
 }
 
 /// `GET /v1/agent/members`.
-pub(crate) fn members<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
+pub(crate) fn members(context: &Context, request: &Request) -> Result<Response, Error> {
     let filter = ResultFilter::from_params(&request.params, &schema::MEMBER)?;
-    let pools = server.api().pools();
+    let pools = context.node().membership().pools();
     let members = if is_wan(&request.params) {
-        pools.wan(server.permissions())
+        pools.wan(context.permissions())
     } else {
-        pools.lan(server.permissions())
+        pools.lan(context.permissions())
     };
     let shown = filter.apply(members.rows.iter().map(|member| MemberView::of(member)));
-    let response = server.json(&request.params, &shown);
-    Ok(mark_filtered(server, response, members.is_partial))
+    let response = context.json(&request.params, &shown);
+    Ok(mark_filtered(context, response, members.is_partial))
 }
 
 /// `PUT /v1/agent/join/ADDRESS`: joins the gossip pool of that agent.
-pub(crate) async fn join<A: Api>(
-    server: &Server<A>,
+pub(crate) async fn join(
+    context: &Context,
     request: &Request,
     address: String,
 ) -> Result<Response, Error> {
@@ -151,9 +151,9 @@ pub(crate) async fn join<A: Api>(
     }
 
     let joined = if is_wan(&request.params) {
-        server.api().join_wan(&address).await
+        context.node().membership().join_wan(&address).await
     } else {
-        server.api().join(&address).await
+        context.node().join(&address).await
     };
     joined.map_err(|error| {
         let at = match &error {
@@ -172,49 +172,54 @@ pub(crate) async fn join<A: Api>(
     })?;
 
     if accepts_primary {
-        server.api().accept_primary().await?;
+        context.node().route().accept_primary().await?;
     }
     Ok(empty(StatusCode::OK))
 }
 
 /// `PUT /v1/agent/leave`. Responds when the agent has left. With `linger`, it then waits for a signal before it exits.
-pub(crate) async fn leave<A: Api>(
-    server: &Server<A>,
-    request: &Request,
-) -> Result<Response, Error> {
+pub(crate) async fn leave(context: &Context, request: &Request) -> Result<Response, Error> {
     if request.params.has("linger") {
-        server.api().linger_after_leave();
+        context.node().linger_after_leave();
     }
-    server.api().leave().await?;
+    context.node().leave().await?;
     Ok(empty(StatusCode::OK))
 }
 
 /// `PUT /v1/agent/force-leave/NODE`: forces a failed member into the left state.
-pub(crate) async fn force_leave<A: Api>(
-    server: &Server<A>,
+pub(crate) async fn force_leave(
+    context: &Context,
     request: &Request,
     name: String,
 ) -> Result<Response, Error> {
     let name = named(name, "Missing node name")?;
     let prune = request.params.has("prune");
     if is_wan(&request.params) {
-        server.api().force_leave_wan(&name, prune).await?
+        context
+            .node()
+            .membership()
+            .force_leave_wan(&name, prune)
+            .await?
     } else {
-        server.api().force_leave(&name, prune).await?
+        context
+            .node()
+            .membership()
+            .force_leave(&name, prune)
+            .await?
     }
     Ok(empty(StatusCode::OK))
 }
 
 /// `PUT /v1/agent/reload`: reloads the configuration files.
-pub(crate) async fn reload<A: Api>(server: &Server<A>) -> Result<Response, Error> {
-    let process = Arc::clone(server.process());
+pub(crate) async fn reload(context: &Context) -> Result<Response, Error> {
+    let process = Arc::clone(context.process());
     let reload = move || process.reload().map_err(|error| error.to_string());
-    server
+    context
         .wait_for_disk(reload)
         .await?
         .map_err(Error::internal)?;
     let mut response = empty(StatusCode::OK);
-    let pending = server.process().pending_restart().join(", ");
+    let pending = context.process().pending_restart().join(", ");
     if !pending.is_empty() {
         let text = format!("these changes need a restart of the agent: {pending}");
         response.set("X-Consul-Config-Warning", Value::Text(text));
@@ -223,13 +228,13 @@ pub(crate) async fn reload<A: Api>(server: &Server<A>) -> Result<Response, Error
 }
 
 /// `GET /v1/agent/metrics`: the metrics of the last complete interval, as JSON or for Prometheus.
-pub(crate) fn metrics<A: Api>(server: &Server<A>, request: &Request) -> Response {
-    let gauges = server.api().gauges().into_iter().chain(host::process());
-    server.metrics().replace_gauges(gauges);
+pub(crate) fn metrics(context: &Context, request: &Request) -> Response {
+    let gauges = context.node().gauges().into_iter().chain(host::process());
+    context.metrics().replace_gauges(gauges);
     if request.params.get("format") != Some("prometheus") {
-        return server.json(&request.params, &server.metrics().summary());
+        return context.json(&request.params, &context.metrics().summary());
     }
-    match server.metrics().prometheus() {
+    match context.metrics().prometheus() {
         Some(text) => {
             let mut response = crate::response::text(StatusCode::OK, text);
             let kind = Value::Static("text/plain; version=0.0.4; charset=utf-8");
@@ -246,43 +251,43 @@ pub(crate) fn metrics<A: Api>(server: &Server<A>, request: &Request) -> Response
 }
 
 /// `GET /v1/agent/metrics/stream`: streams [`metrics`] immediately and then at the end of each interval.
-pub(crate) fn metrics_stream<A: Api>(server: &Server<A>) -> Response {
-    let metrics = server.shared_metrics();
-    let gauges = server.api().later_gauges();
-    let state = (metrics, gauges, true);
-    let lines = futures::stream::unfold(state, |(metrics, gauges, first)| async move {
+pub(crate) fn metrics_stream(context: &Context) -> Response {
+    let metrics = context.shared_metrics();
+    let node = context.node().clone();
+    let state = (metrics, node, true);
+    let lines = futures::stream::unfold(state, |(metrics, node, first)| async move {
         if !first {
             tokio::time::sleep(metrics.until_next_window()).await;
         }
-        metrics.replace_gauges(gauges().into_iter().chain(host::process()));
+        metrics.replace_gauges(node.gauges().into_iter().chain(host::process()));
         let mut line = serde_json::to_vec(&metrics.summary()).ok()?;
         line.push(b'\n');
-        Some((Bytes::from(line), (metrics, gauges, false)))
+        Some((Bytes::from(line), (metrics, node, false)))
     });
-    let lines = lines.take_until(server.shutdown().clone().cancelled_owned());
+    let lines = lines.take_until(context.shutdown().clone().cancelled_owned());
     let mut response = Response::new(
         StatusCode::OK,
-        Body::Stream(server.until_denied(AgentRoute::MetricsStream, lines)),
+        Body::Stream(context.until_denied(AgentRoute::MetricsStream, lines)),
     );
     response.set("Content-Type", Value::Static("application/json"));
     response
 }
 
 /// `GET /v1/agent/host`: facts about the machine.
-pub(crate) fn host<A: Api>(server: &Server<A>, request: &Request) -> Response {
-    server.json(&request.params, &host::collect(server.unix_ms()))
+pub(crate) fn host(context: &Context, request: &Request) -> Response {
+    context.json(&request.params, &host::collect(context.unix_ms()))
 }
 
 /// `GET /v1/agent/ready`, for readiness probes: 200 `ready`, or 503 with the reason. Not in Consul.
-pub(crate) fn ready<A: Api>(server: &Server<A>) -> Response {
-    match server.api().not_ready() {
+pub(crate) fn ready(context: &Context) -> Response {
+    match context.node().own_health().not_ready() {
         None => crate::response::text(StatusCode::OK, "ready".to_owned()),
         Some(why) => crate::response::text(StatusCode::SERVICE_UNAVAILABLE, why),
     }
 }
 
 /// `GET /v1/agent/version`, which is also the liveness probe: 503 with the reason if the agent is stuck.
-pub(crate) fn version<A: Api>(server: &Server<A>, request: &Request) -> Response {
+pub(crate) fn version(context: &Context, request: &Request) -> Response {
     #[derive(Serialize)]
     struct Version<'a> {
         #[serde(rename = "SHA")]
@@ -294,31 +299,31 @@ pub(crate) fn version<A: Api>(server: &Server<A>, request: &Request) -> Response
         #[serde(rename = "FIPS")]
         fips: &'a str,
     }
-    if let Some(why) = server.api().not_live() {
+    if let Some(why) = context.node().own_health().not_live() {
         return crate::response::text(StatusCode::SERVICE_UNAVAILABLE, why);
     }
-    let settings = server.settings();
+    let settings = context.settings();
     let version = Version {
         revision: settings.build.revision,
         build_date: settings.build.date,
         version: settings.build.version,
         fips: "",
     };
-    server.json(&request.params, &version)
+    context.json(&request.params, &version)
 }
 
 /// `GET /v1/agent/monitor`: streams the log.
-pub(crate) fn monitor<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
+pub(crate) fn monitor(context: &Context, request: &Request) -> Result<Response, Error> {
     let asked = request.params.non_empty("loglevel").unwrap_or("INFO");
     let level =
         level(asked).ok_or_else(|| Error::bad_request(format!("Unknown log level: {asked}")))?;
-    let lines = server
+    let lines = context
         .process()
         .follow_log(level, request.params.is_set("logjson"));
-    let lines = lines.take_until(server.shutdown().clone().cancelled_owned());
+    let lines = lines.take_until(context.shutdown().clone().cancelled_owned());
     let mut response = Response::new(
         StatusCode::OK,
-        Body::Stream(server.until_denied(AgentRoute::Monitor, lines)),
+        Body::Stream(context.until_denied(AgentRoute::Monitor, lines)),
     );
     let kind = Value::Static("text/plain; charset=utf-8");
     response.set("Content-Type", kind);

@@ -10,12 +10,12 @@ use serde_json::Value;
 use uuid::Uuid;
 
 use super::catalog::unexpected;
+use crate::Context;
 use crate::blocking::{check_scope, read};
 use crate::error::Error;
 use crate::json;
 use crate::request::{Request, parse_u64};
 use crate::response::Response;
-use crate::{Api, Server};
 use agent_leader::autopilot::{ClusterHealth, ServerHealth};
 use agent_state::{Answer, Autopilot, Command, Outcome, Query};
 use agent_types::duration;
@@ -143,20 +143,20 @@ fn malformed(reason: impl Display) -> Error {
 
 /// `/v1/operator/autopilot/configuration`: reads or writes the configuration. With `?cas=`, writes only if it was last modified
 /// at that index.
-pub(crate) async fn configuration<A: Api>(
-    server: &Server<A>,
+pub(crate) async fn configuration(
+    context: &Context,
     mut request: Request,
 ) -> Result<Response, Error> {
     if request.method == "GET" {
-        let (answer, headers) = read(server, &request.params, Query::Autopilot).await?;
+        let (answer, headers) = read(context, &request.params, Query::Autopilot).await?;
         let Answer::Autopilot(row) = answer else {
             return Err(unexpected());
         };
         let settings = Settings::from(row.unwrap_or_default());
-        return Ok(headers.add_to(server.json(&request.params, &settings)));
+        return Ok(headers.add_to(context.json(&request.params, &settings)));
     }
 
-    check_scope(server.settings(), &request.params)?;
+    check_scope(context.settings(), &request.params)?;
     let cas = match request.params.get("cas") {
         None => None,
         Some(text) => Some(parse_u64(text).map_err(|reason| {
@@ -166,7 +166,7 @@ pub(crate) async fn configuration<A: Api>(
         })?),
     };
 
-    let body = request.json_body(server.settings()).await?;
+    let body = request.json_body(context.settings()).await?;
     let sent = json::parse_exact::<ConfigurationBody>(&body).map_err(malformed)?;
     let config = sent.into_settings().map_err(malformed)?;
 
@@ -174,10 +174,10 @@ pub(crate) async fn configuration<A: Api>(
         config: Box::new(config),
         cas,
     };
-    let Outcome::Bool(set) = server.apply(command).await? else {
+    let Outcome::Bool(set) = context.apply(command).await? else {
         return Err(unexpected());
     };
-    Ok(server.json(&request.params, &set))
+    Ok(context.json(&request.params, &set))
 }
 
 #[derive(Serialize)]
@@ -249,18 +249,15 @@ fn stable_since(server: &ServerHealth) -> String {
 }
 
 /// `GET /v1/operator/autopilot/health`: 200 if all servers are healthy, else 429 with the same body.
-pub(crate) async fn health<A: Api>(
-    server: &Server<A>,
-    request: &Request,
-) -> Result<Response, Error> {
-    check_scope(server.settings(), &request.params)?;
-    let found = server.api().health().await?;
+pub(crate) async fn health(context: &Context, request: &Request) -> Result<Response, Error> {
+    check_scope(context.settings(), &request.params)?;
+    let found = context.node().health().await?;
     let shown = Health {
         healthy: found.healthy,
         failure_tolerance: found.failure_tolerance,
         servers: found.servers.iter().map(HealthEntry::from).collect(),
     };
-    let mut response = server.json(&request.params, &shown);
+    let mut response = context.json(&request.params, &shown);
     if !found.healthy {
         response.status = StatusCode::TOO_MANY_REQUESTS;
     }
@@ -321,13 +318,10 @@ impl<'a> From<&'a ServerHealth> for StateEntry<'a> {
 }
 
 /// `GET /v1/operator/autopilot/state`: the health of the servers with more details.
-pub(crate) async fn state<A: Api>(
-    server: &Server<A>,
-    request: &Request,
-) -> Result<Response, Error> {
-    check_scope(server.settings(), &request.params)?;
-    let found = server.api().health().await?;
-    Ok(server.json(&request.params, &shown(&found)))
+pub(crate) async fn state(context: &Context, request: &Request) -> Result<Response, Error> {
+    check_scope(context.settings(), &request.params)?;
+    let found = context.node().health().await?;
+    Ok(context.json(&request.params, &shown(&found)))
 }
 
 fn shown(found: &ClusterHealth) -> State<'_> {

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 
 use futures::future::ready;
 
+use crate::Context;
 use crate::blocking::{Headers, check_scope};
 use crate::error::Error;
 use crate::json;
@@ -18,7 +19,6 @@ use crate::request::{Params, Request};
 use crate::response::Response;
 use crate::result_filter::ResultFilter;
 use crate::server::ResponseFuture;
-use crate::{Api, Server};
 use agent_node::ReadOptions;
 use agent_state::filter::schema;
 use agent_state::name::is_same_name;
@@ -30,31 +30,28 @@ use bodies::{Deregistration, Registration};
 pub(crate) use service_names::services;
 
 /// `GET /v1/catalog/datacenters`: known datacenters, nearest first.
-pub(crate) async fn datacenters<A: Api>(
-    server: &Server<A>,
-    request: &Request,
-) -> Result<Response, Error> {
-    check_scope(server.settings(), &request.params)?;
-    let found = server.api().datacenters().await?;
+pub(crate) async fn datacenters(context: &Context, request: &Request) -> Result<Response, Error> {
+    check_scope(context.settings(), &request.params)?;
+    let found = context.node().datacenters().await?;
     let names: Vec<&str> = found
         .iter()
         .map(|datacenter| datacenter.name.as_str())
         .collect();
-    Ok(server.json(&request.params, &names))
+    Ok(context.json(&request.params, &names))
 }
 
 /// `GET /v1/catalog/nodes`.
-pub(crate) fn nodes<A: Api>(server: &Server<A>, request: Request) -> ResponseFuture<'_> {
+pub(crate) fn nodes(context: &Context, request: Request) -> ResponseFuture<'_> {
     let params = request.params;
     let parsed = ResultFilter::from_params(&params, &schema::NODE).map(|filter| {
         let meta = node_meta(&params);
         (Query::Nodes { meta }, filter)
     });
-    read_and_render(server, params, parsed, Some(Shape::Nodes), show_nodes)
+    read_and_render(context, params, parsed, Some(Shape::Nodes), show_nodes)
 }
 
-fn show_nodes<A: Api>(
-    server: &Server<A>,
+fn show_nodes(
+    context: &Context,
     params: Params,
     filter: ResultFilter,
     answer: Answer,
@@ -64,33 +61,27 @@ fn show_nodes<A: Api>(
         let Answer::Nodes(mut nodes) = answer else {
             return Err(unexpected());
         };
-        let near = NearSort::from_params(server, &params).await?;
+        let near = NearSort::from_params(context, &params).await?;
         near.sort(&mut nodes, |node| &node.node);
-        Ok(headers.add_to(server.catalog_list(&params, filter, nodes, |node, out| out.push(node))))
+        Ok(
+            headers
+                .add_to(context.catalog_list(&params, filter, nodes, |node, out| out.push(node))),
+        )
     })
 }
 
 /// `GET /v1/catalog/service/NAME`: the instances of a service.
-pub(crate) fn service<A: Api>(
-    server: &Server<A>,
-    request: Request,
-    name: String,
-) -> ResponseFuture<'_> {
-    count_query(server, "catalog.service", &request.params, &name);
-    instances(server, request, name, |service, tags| Query::ServiceNodes {
-        service,
-        tags,
+pub(crate) fn service(context: &Context, request: Request, name: String) -> ResponseFuture<'_> {
+    count_query(context, "catalog.service", &request.params, &name);
+    instances(context, request, name, |service, tags| {
+        Query::ServiceNodes { service, tags }
     })
 }
 
 /// `GET /v1/catalog/connect/NAME`: the proxies and native instances that accept mesh connections for a service.
-pub(crate) fn connect<A: Api>(
-    server: &Server<A>,
-    request: Request,
-    name: String,
-) -> ResponseFuture<'_> {
-    count_query(server, "catalog.connect", &request.params, &name);
-    instances(server, request, name, |service, tags| Query::MeshHealth {
+pub(crate) fn connect(context: &Context, request: Request, name: String) -> ResponseFuture<'_> {
+    count_query(context, "catalog.connect", &request.params, &name);
+    instances(context, request, name, |service, tags| Query::MeshHealth {
         service,
         tags,
         passing: false,
@@ -99,17 +90,12 @@ pub(crate) fn connect<A: Api>(
 
 /// Counts a query for a service under Consul's metric names. Consul counts on the server, whereas this implementation counts on
 /// the agent that receives the request.
-pub(crate) fn count_query<A: Api>(
-    server: &Server<A>,
-    family: &str,
-    params: &Params,
-    service: &str,
-) {
+pub(crate) fn count_query(context: &Context, family: &str, params: &Params, service: &str) {
     if service.is_empty() {
         return;
     }
-    let metrics = server.metrics();
-    if server.api().inherits_policy() {
+    let metrics = context.metrics();
+    if context.node().inherits_policy() {
         // Omit the service name. On a client agent that inherits its ACL policy from the servers, metrics are readable without a
         // token.
         return metrics.count_bounded(&format!("{family}.query"), &[]);
@@ -124,8 +110,8 @@ pub(crate) fn count_query<A: Api>(
     }
 }
 
-fn instances<A: Api>(
-    server: &Server<A>,
+fn instances(
+    context: &Context,
     request: Request,
     name: String,
     query: impl FnOnce(String, Vec<String>) -> Query,
@@ -136,7 +122,7 @@ fn instances<A: Api>(
         Ok((with_central_config(&params, query), filter))
     });
     read_and_render(
-        server,
+        context,
         params,
         parsed,
         Some(Shape::Instances),
@@ -144,8 +130,8 @@ fn instances<A: Api>(
     )
 }
 
-fn show_instances<A: Api>(
-    server: &Server<A>,
+fn show_instances(
+    context: &Context,
     params: Params,
     filter: ResultFilter,
     answer: Answer,
@@ -160,11 +146,11 @@ fn show_instances<A: Api>(
                 .collect(),
             _ => return Err(unexpected()),
         };
-        let near = NearSort::from_params(server, &params).await?;
+        let near = NearSort::from_params(context, &params).await?;
         near.sort(&mut found, |entry| &entry.node.node);
         let meta = node_meta(&params);
         found.retain(|entry| has_meta(&entry.node, &meta));
-        let response = server.catalog_list(&params, filter, found, |entry, out| {
+        let response = context.catalog_list(&params, filter, found, |entry, out| {
             out.push(&CatalogService::of(entry))
         });
         Ok(headers.add_to(response))
@@ -172,67 +158,63 @@ fn show_instances<A: Api>(
 }
 
 /// `GET /v1/catalog/node/NAME`: a node with its services by id.
-pub(crate) fn node<A: Api>(
-    server: &Server<A>,
-    request: Request,
-    name: String,
-) -> ResponseFuture<'_> {
+pub(crate) fn node(context: &Context, request: Request, name: String) -> ResponseFuture<'_> {
     services_of(
-        server,
+        context,
         request.params,
         name,
-        |server, params, filter, found| {
+        |context, params, filter, found| {
             let shows = |service: &NodeService<'_>| filter.matches(service);
             let found = found.map(|found| NodeWithServiceMap::of(found, shows));
-            server.json(params, &found)
+            context.json(params, &found)
         },
     )
 }
 
 /// `GET /v1/catalog/node-services/NAME`: a node with its services in a list.
-pub(crate) fn node_services<A: Api>(
-    server: &Server<A>,
+pub(crate) fn node_services(
+    context: &Context,
     request: Request,
     name: String,
 ) -> ResponseFuture<'_> {
     services_of(
-        server,
+        context,
         request.params,
         name,
-        |server, params, filter, found| {
+        |context, params, filter, found| {
             let shows = |service: &NodeService<'_>| filter.matches(service);
-            server.json(params, &NodeWithServices::of(found, shows))
+            context.json(params, &NodeWithServices::of(found, shows))
         },
     )
 }
 
 /// A function that renders the services of a node.
-type ShowServices<A> = fn(&Server<A>, &Params, &ResultFilter, Option<&ServicesOfNode>) -> Response;
+type ShowServices = fn(&Context, &Params, &ResultFilter, Option<&ServicesOfNode>) -> Response;
 
-fn services_of<A: Api>(
-    server: &Server<A>,
+fn services_of(
+    context: &Context,
     params: Params,
     node: String,
-    show: ShowServices<A>,
+    show: ShowServices,
 ) -> ResponseFuture<'_> {
     let parsed = ResultFilter::from_params(&params, &schema::NODE_SERVICE).and_then(|filter| {
         let node = named(node, "Missing node name")?;
         let query = with_central_config(&params, Query::NodeServices { node });
         Ok((query, (filter, show)))
     });
-    read_and_render(server, params, parsed, None, show_services_of)
+    read_and_render(context, params, parsed, None, show_services_of)
 }
 
-fn show_services_of<A: Api>(
-    server: &Server<A>,
+fn show_services_of(
+    context: &Context,
     params: Params,
-    (filter, show): (ResultFilter, ShowServices<A>),
+    (filter, show): (ResultFilter, ShowServices),
     answer: Answer,
     headers: Headers,
 ) -> ResponseFuture<'_> {
     let shown = match answer {
         Answer::NodeServices(found) => {
-            Ok(headers.add_to(show(server, &params, &filter, found.as_ref())))
+            Ok(headers.add_to(show(context, &params, &filter, found.as_ref())))
         }
         _ => Err(unexpected()),
     };
@@ -240,28 +222,22 @@ fn show_services_of<A: Api>(
 }
 
 /// `PUT /v1/catalog/register`: registers a node, a service and checks.
-pub(crate) async fn register<A: Api>(
-    server: &Server<A>,
-    mut request: Request,
-) -> Result<Response, Error> {
-    check_scope(server.settings(), &request.params)?;
-    let body = request.json_body(server.settings()).await?;
+pub(crate) async fn register(context: &Context, mut request: Request) -> Result<Response, Error> {
+    check_scope(context.settings(), &request.params)?;
+    let body = request.json_body(context.settings()).await?;
     let body = json::decode_strict::<Registration>(&body, bodies::IGNORED_FIELDS)?;
     json::refuse_unknown(body.unknown_fields())?;
-    let server = &named_in_body(server, &request.params, &body.datacenter);
-    let command = Command::Register(Box::new(body.into_command(server.datacenter())?));
-    server.admit_command(&request, &command)?;
-    external_node::register(server, command).await?;
-    Ok(server.json(&request.params, &true))
+    let context = &named_in_body(context, &request.params, &body.datacenter);
+    let command = Command::Register(Box::new(body.into_command(context.datacenter())?));
+    context.admit_command(&request, &command)?;
+    external_node::register(context, command).await?;
+    Ok(context.json(&request.params, &true))
 }
 
 /// `PUT /v1/catalog/deregister`: removes a node, a service or a check.
-pub(crate) async fn deregister<A: Api>(
-    server: &Server<A>,
-    mut request: Request,
-) -> Result<Response, Error> {
-    check_scope(server.settings(), &request.params)?;
-    let sent = request.json_body(server.settings()).await?;
+pub(crate) async fn deregister(context: &Context, mut request: Request) -> Result<Response, Error> {
+    check_scope(context.settings(), &request.params)?;
+    let sent = request.json_body(context.settings()).await?;
     let body = json::decode_strict(&sent, bodies::IGNORED_IN_DEREGISTRATION)?;
     let Deregistration {
         datacenter,
@@ -271,7 +247,7 @@ pub(crate) async fn deregister<A: Api>(
         id,
         name,
     } = body;
-    let server = &named_in_body(server, &request.params, &datacenter);
+    let context = &named_in_body(context, &request.params, &datacenter);
     if node.is_empty() {
         return Err(Error::internal("Must provide node"));
     }
@@ -284,20 +260,20 @@ pub(crate) async fn deregister<A: Api>(
         let id = checkid;
         Deregister::Check { node, id }
     } else {
-        require_whole_node(server, &node, &id, &name).await?;
+        require_whole_node(context, &node, &id, &name).await?;
         Deregister::Node { node }
     };
 
     let command = Command::Deregister(what);
-    server.admit_command(&request, &command)?;
-    server.apply(command).await?;
-    Ok(server.json(&request.params, &true))
+    context.admit_command(&request, &command)?;
+    context.apply(command).await?;
+    Ok(context.json(&request.params, &true))
 }
 
 /// Refuses to remove a node if the body's `ID` or `Name` refers to something else. Matching values are accepted,
 /// because clients may send back a node that they have read.
-async fn require_whole_node<A: Api>(
-    server: &Server<A>,
+async fn require_whole_node(
+    context: &Context,
     node: &str,
     id: &str,
     name: &str,
@@ -315,7 +291,7 @@ async fn require_whole_node<A: Api>(
         let query = Query::Node {
             node: node.to_owned(),
         };
-        let reply = server.api().read(query, ReadOptions::default()).await?;
+        let reply = context.node().read(query, ReadOptions::default()).await?;
         if let Answer::Node(Some(known)) = reply.answer
             && known
                 .id
@@ -328,14 +304,10 @@ async fn require_whole_node<A: Api>(
 }
 
 /// Returns a handle for the datacenter that is named in the request body. `?dc=` takes precedence.
-pub(super) fn named_in_body<A: Api>(
-    server: &Server<A>,
-    params: &Params,
-    datacenter: &str,
-) -> Server<A> {
+pub(super) fn named_in_body(context: &Context, params: &Params, datacenter: &str) -> Context {
     match (params.non_empty("dc"), datacenter) {
-        (Some(_), _) | (None, "") => server.for_datacenter(server.datacenter()),
-        (None, datacenter) => server.for_datacenter(datacenter),
+        (Some(_), _) | (None, "") => context.for_datacenter(context.datacenter()),
+        (None, datacenter) => context.for_datacenter(datacenter),
     }
 }
 

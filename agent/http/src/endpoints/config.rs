@@ -5,13 +5,13 @@ use std::sync::Arc;
 use serde::Serialize;
 
 use super::catalog::unexpected;
+use crate::Context;
 use crate::blocking::{check_scope, read};
 use crate::error::Error;
 use crate::json;
 use crate::request::Request;
 use crate::response::{Response, Value};
 use crate::result_filter::ResultFilter;
-use crate::{Api, Server};
 use agent_acl::{Access, HIDDEN_SECRET, Resource};
 use agent_client::tls::issue::Pair;
 use agent_client::tls::pem::check_pair;
@@ -28,18 +28,15 @@ const WARNINGS_MAX: usize = 8;
 const WARNING_CHARS_MAX: usize = 250;
 
 /// `PUT /v1/config`: writes a config entry.
-pub(crate) async fn apply<A: Api>(
-    server: &Server<A>,
-    mut request: Request,
-) -> Result<Response, Error> {
-    check_scope(server.settings(), &request.params)?;
-    let body = request.json_body(server.settings()).await?;
+pub(crate) async fn apply(context: &Context, mut request: Request) -> Result<Response, Error> {
+    check_scope(context.settings(), &request.params)?;
+    let body = request.json_body(context.settings()).await?;
     let raw = json::value(&body).map_err(json::decoding_failed)?;
     let entry = entries::read(raw).map_err(|error| match error {
         entries::Error::Malformed(error) => json::decoding_failed(error),
         entries::Error::Invalid(error) => Error::internal(error.to_string()),
     })?;
-    server.admit_entry(&request, &entry.kind)?;
+    context.admit_entry(&request, &entry.kind)?;
 
     let cas = match request.params.non_empty("cas") {
         Some(_) => request.params.number("cas")?,
@@ -50,8 +47,8 @@ pub(crate) async fn apply<A: Api>(
     let warning = warning(&entry);
     let entry = Box::new(entry);
 
-    let written = change(server, ConfigEntryCommand::Set { entry, cas }).await?;
-    let mut response = server.json(&request.params, &written);
+    let written = change(context, ConfigEntryCommand::Set { entry, cas }).await?;
+    let mut response = context.json(&request.params, &written);
     if written && !warning.is_empty() {
         tracing::warn!(target: "http", "config entry {kind} {name:?}: {warning}");
         response.set("X-Consul-Config-Warning", Value::Text(warning));
@@ -89,8 +86,8 @@ fn warning(entry: &ConfigEntry) -> String {
 }
 
 /// `/v1/config/KIND` and `/v1/config/KIND/NAME`: lists, reads or deletes config entries.
-pub(crate) async fn entries_of_kind<A: Api>(
-    server: &Server<A>,
+pub(crate) async fn entries_of_kind(
+    context: &Context,
     request: Request,
     rest: String,
 ) -> Result<Response, Error> {
@@ -99,17 +96,17 @@ pub(crate) async fn entries_of_kind<A: Api>(
         None => (rest.as_str(), None),
     };
     match (request.method.as_str(), name) {
-        ("DELETE", Some(name)) if !name.is_empty() => delete(server, &request, kind, name).await,
+        ("DELETE", Some(name)) if !name.is_empty() => delete(context, &request, kind, name).await,
         ("DELETE", _) => Err(Error::not_found(
             "Must provide both a kind and name to delete",
         )),
-        (_, Some(name)) => show(server, &request, kind, name).await,
-        (_, None) => list(server, &request, kind).await,
+        (_, Some(name)) => show(context, &request, kind, name).await,
+        (_, None) => list(context, &request, kind).await,
     }
 }
 
-async fn show<A: Api>(
-    server: &Server<A>,
+async fn show(
+    context: &Context,
     request: &Request,
     kind: &str,
     name: &str,
@@ -119,46 +116,42 @@ async fn show<A: Api>(
         kind: kind.to_owned(),
         name: name.to_owned(),
     };
-    let (answer, headers) = read(server, &request.params, query).await?;
+    let (answer, headers) = read(context, &request.params, query).await?;
     let Answer::Entries(found) = answer else {
         return Err(unexpected());
     };
-    let shown = views(server, &found).await?;
+    let shown = views(context, &found).await?;
     let Some(entry) = shown.first() else {
         let text = format!("Config entry not found for {kind:?} / {name:?}");
         return Ok(headers.add_to(Error::not_found(text).into()));
     };
-    Ok(headers.add_to(server.json(&request.params, entry)))
+    Ok(headers.add_to(context.json(&request.params, entry)))
 }
 
-async fn list<A: Api>(
-    server: &Server<A>,
-    request: &Request,
-    kind: &str,
-) -> Result<Response, Error> {
+async fn list(context: &Context, request: &Request, kind: &str) -> Result<Response, Error> {
     let params = &request.params;
     if !kind.is_empty() {
         entries::check_kind(kind).map_err(|error| Error::internal(error.to_string()))?;
     }
     let filter = ResultFilter::from_params(params, &ANY)?;
     let kind = kind.to_owned();
-    let (answer, headers) = read(server, params, Query::Entries { kind }).await?;
+    let (answer, headers) = read(context, params, Query::Entries { kind }).await?;
     let Answer::Entries(found) = answer else {
         return Err(unexpected());
     };
-    let shown = filter.apply(views(server, &found).await?);
-    Ok(headers.add_to(server.json(params, &shown)))
+    let shown = filter.apply(views(context, &found).await?);
+    Ok(headers.add_to(context.json(params, &shown)))
 }
 
 /// The entries in the API's JSON. The private key of an `inline-certificate` is shown only to a token that may write the entry,
 /// because gateways and monitoring tools have `mesh:read`.
-async fn views<A: Api>(
-    server: &Server<A>,
+async fn views(
+    context: &Context,
     found: &[Arc<ConfigEntry>],
 ) -> Result<Vec<serde_json::Value>, Error> {
     let has_key = |entry: &Arc<ConfigEntry>| entry.kind == INLINE_CERTIFICATE;
     let hides_keys = found.iter().any(has_key) && {
-        let permissions = server.api().permissions_in_datacenter().await?;
+        let permissions = context.node().permissions_in_datacenter().await?;
         !permissions.may(Resource::Mesh, "", Access::Write)
     };
 
@@ -172,13 +165,13 @@ async fn views<A: Api>(
     Ok(views.collect())
 }
 
-async fn delete<A: Api>(
-    server: &Server<A>,
+async fn delete(
+    context: &Context,
     request: &Request,
     kind: &str,
     name: &str,
 ) -> Result<Response, Error> {
-    check_scope(server.settings(), &request.params)?;
+    check_scope(context.settings(), &request.params)?;
     entries::check_kind(kind).map_err(|error| Error::bad_request(error.to_string()))?;
     let cas = match request.params.non_empty("cas") {
         Some(_) => request.params.number("cas")?,
@@ -189,21 +182,18 @@ async fn delete<A: Api>(
         name: name.to_owned(),
         cas,
     };
-    let deleted = change(server, step).await?;
+    let deleted = change(context, step).await?;
     #[derive(Serialize)]
     struct EmptyObject {}
     Ok(match cas {
-        Some(_) => server.json(&request.params, &deleted),
-        None => server.json(&request.params, &EmptyObject {}),
+        Some(_) => context.json(&request.params, &deleted),
+        None => context.json(&request.params, &EmptyObject {}),
     })
 }
 
 /// Proposes a change; false if its `cas` index did not match.
-pub(crate) async fn change<A: Api>(
-    server: &Server<A>,
-    step: ConfigEntryCommand,
-) -> Result<bool, Error> {
-    match server.apply(Command::CheckedEntry(step)).await? {
+pub(crate) async fn change(context: &Context, step: ConfigEntryCommand) -> Result<bool, Error> {
+    match context.apply(Command::CheckedEntry(step)).await? {
         Outcome::Bool(done) => Ok(done),
         _ => Err(unexpected()),
     }

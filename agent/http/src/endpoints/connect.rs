@@ -12,7 +12,7 @@ use crate::blocking::{Headers, check_scope, read, read_or_last_known, wait};
 use crate::error::Error;
 use crate::request::{Params, Request};
 use crate::response::{Body, Response, Value, empty};
-use crate::{Api, Server, json};
+use crate::{Context, json};
 use agent_acl::{Access, Resource};
 use agent_ca::{self as ca, Leaf, Update, settings, spiffe};
 use agent_node::ReadOptions;
@@ -20,8 +20,8 @@ use agent_state::{Answer, CaConfig, CaRoot, CaRoots, Query};
 use agent_types::go_bool;
 
 /// Refuses requests if the service mesh is disabled.
-fn check_enabled<A: Api>(server: &Server<A>) -> Result<(), Error> {
-    if server.settings().connect {
+fn check_enabled(context: &Context) -> Result<(), Error> {
+    if context.settings().connect {
         Ok(())
     } else {
         Err(Error::internal(ca::Error::Disabled.to_string()))
@@ -99,26 +99,20 @@ pub(crate) fn time(unix_ms: u64) -> String {
 }
 
 /// `GET /v1/connect/ca/roots`: the trusted CA roots; with `?pem=true` only their certificates.
-pub(crate) async fn roots<A: Api>(
-    server: &Server<A>,
-    request: &Request,
-) -> Result<Response, Error> {
-    let show = roots_format(server, &request.params)?;
-    show(read(server, &request.params, Query::CaRoots).await?)
+pub(crate) async fn roots(context: &Context, request: &Request) -> Result<Response, Error> {
+    let show = roots_format(context, &request.params)?;
+    show(read(context, &request.params, Query::CaRoots).await?)
 }
 
 /// `GET /v1/agent/connect/ca/roots`: like [`roots`], but returns the last known roots if there is no leader.
-pub(crate) async fn agent_roots<A: Api>(
-    server: &Server<A>,
-    request: &Request,
-) -> Result<Response, Error> {
-    let show = roots_format(server, &request.params)?;
-    show(read_or_last_known(server, &request.params, Query::CaRoots).await?)
+pub(crate) async fn agent_roots(context: &Context, request: &Request) -> Result<Response, Error> {
+    let show = roots_format(context, &request.params)?;
+    show(read_or_last_known(context, &request.params, Query::CaRoots).await?)
 }
 
 /// Validates a request for the CA roots, and returns a function that renders the response from the read's result.
-fn roots_format<A: Api>(
-    server: &Server<A>,
+fn roots_format(
+    context: &Context,
     params: &Params,
 ) -> Result<impl FnOnce((Answer, Headers)) -> Result<Response, Error>, Error> {
     let pem = match params.non_empty("pem").map(go_bool::parse) {
@@ -129,8 +123,8 @@ fn roots_format<A: Api>(
             return Err(Error::bad_request(text));
         }
     };
-    check_scope(server.settings(), params)?;
-    check_enabled(server)?;
+    check_scope(context.settings(), params)?;
+    check_enabled(context)?;
     Ok(move |(answer, headers): (Answer, Headers)| {
         let Answer::CaRoots(found) = answer else {
             return Err(unexpected());
@@ -138,12 +132,12 @@ fn roots_format<A: Api>(
         Ok(headers.add_to(if pem {
             chain(&found)
         } else {
-            shown(server, params, &found)
+            shown(context, params, &found)
         }))
     })
 }
 
-fn shown<A: Api>(server: &Server<A>, params: &Params, found: &CaRoots) -> Response {
+fn shown(context: &Context, params: &Params, found: &CaRoots) -> Response {
     let shown = RootsView {
         active_root_id: found.active().map_or("", |root| &root.id),
         trust_domain: found
@@ -152,10 +146,10 @@ fn shown<A: Api>(server: &Server<A>, params: &Params, found: &CaRoots) -> Respon
         roots: found
             .roots
             .iter()
-            .map(|row| RootView::of(row, server.unix_ms()))
+            .map(|row| RootView::of(row, context.unix_ms()))
             .collect(),
     };
-    server.json(params, &shown)
+    context.json(params, &shown)
 }
 
 /// The certificate chain as PEM (RFC 8555, section 9.1).
@@ -194,20 +188,20 @@ struct ConfigurationBody {
 }
 
 /// `/v1/connect/ca/configuration`: reads or writes the configuration of the certificate authority.
-pub(crate) async fn configuration<A: Api>(
-    server: &Server<A>,
+pub(crate) async fn configuration(
+    context: &Context,
     mut request: Request,
 ) -> Result<Response, Error> {
     let params = &request.params;
-    check_scope(server.settings(), params)?;
+    check_scope(context.settings(), params)?;
     if request.method == "GET" {
-        check_enabled(server)?;
-        let (answer, headers) = read(server, params, Query::CaConfig).await?;
+        check_enabled(context)?;
+        let (answer, headers) = read(context, params, Query::CaConfig).await?;
         let Answer::CaConfig(row) = answer else {
             return Err(unexpected());
         };
         let row = row.ok_or_else(|| Error::internal("CA has not finished initializing"))?;
-        return Ok(headers.add_to(server.json(params, &configured(&row))));
+        return Ok(headers.add_to(context.json(params, &configured(&row))));
     }
 
     let cas = match params.non_empty("cas") {
@@ -217,11 +211,11 @@ pub(crate) async fn configuration<A: Api>(
         })?,
     };
 
-    let body = request.json_body(server.settings()).await?;
+    let body = request.json_body(context.settings()).await?;
     let sent = json::decode_strict::<ConfigurationBody>(&body, &[])?;
-    check_enabled(server)?;
+    check_enabled(context)?;
     // Accept an unchanged `State`, because clients send back the configuration that they have read.
-    if !sent.state.is_empty() && known_state(server).await? != Some(sent.state) {
+    if !sent.state.is_empty() && known_state(context).await? != Some(sent.state) {
         return Err(Error::bad_request(
             "Provider State is read-only. It must be omitted or identical to the current value",
         ));
@@ -233,7 +227,7 @@ pub(crate) async fn configuration<A: Api>(
         without_cross_signing: sent.forcewithoutcrosssigning || sent.force_without_cross_signing,
         cas,
     };
-    if server.api().set_ca_config(update).await? {
+    if context.node().set_ca_config(update).await? {
         Ok(empty(StatusCode::OK))
     } else {
         Err(Error::internal(
@@ -242,8 +236,8 @@ pub(crate) async fn configuration<A: Api>(
     }
 }
 
-async fn known_state<A: Api>(server: &Server<A>) -> Result<Option<Map<String, Json>>, Error> {
-    let reply = server.api().read(Query::CaConfig, ReadOptions::default());
+async fn known_state(context: &Context) -> Result<Option<Map<String, Json>>, Error> {
+    let reply = context.node().read(Query::CaConfig, ReadOptions::default());
     match reply.await?.answer {
         Answer::CaConfig(row) => Ok(row.and_then(|row| configured(&row).state)),
         _ => Err(unexpected()),
@@ -296,36 +290,36 @@ impl<'a> From<&'a Leaf> for LeafView<'a> {
 }
 
 /// `GET /v1/agent/connect/ca/leaf/SERVICE`: a service's certificate and private key. `?index=` waits for a new one.
-pub(crate) async fn leaf<A: Api>(
-    server: &Server<A>,
+pub(crate) async fn leaf(
+    context: &Context,
     request: &Request,
     service: String,
 ) -> Result<Response, Error> {
     let params = &request.params;
-    check_scope(server.settings(), params)?;
-    check_enabled(server)?;
+    check_scope(context.settings(), params)?;
+    check_enabled(context)?;
     let service = named(service, "Missing service name")?;
 
-    let (min_index, time) = wait(server.settings(), server.random(), params, false)?;
-    let api = server.api();
-    let leaf_within = |time| api.leaf(server.permissions(), &service, min_index, time);
+    let (min_index, time) = wait(context.settings(), context.random(), params, false)?;
+    let api = context.node();
+    let leaf_within = |time| api.leaf(context.permissions(), &service, min_index, time);
     let (leaf, known) = tokio::select! {
         biased;
         found = leaf_within(time) => found?,
-        () = server.shutdown().cancelled(), if min_index > 0 => {
+        () = context.shutdown().cancelled(), if min_index > 0 => {
             leaf_within(Duration::ZERO).await?
         }
     };
     if min_index > 0 {
-        let after_wait = server.with_current_permissions().await?;
+        let after_wait = context.with_current_permissions().await?;
         after_wait.authorize(Resource::Service, &service, Access::Write)?;
     }
 
-    let mut response = server.json(params, &LeafView::from(&*leaf));
+    let mut response = context.json(params, &LeafView::from(&*leaf));
     response.set("X-Consul-Index", Value::Number(leaf.index));
     response.set("X-Cache", Value::Static(if known { "HIT" } else { "MISS" }));
     if known {
-        let age = server.unix_ms().saturating_sub(leaf.made_ms) / 1000;
+        let age = context.unix_ms().saturating_sub(leaf.made_ms) / 1000;
         response.set("Age", Value::Number(age));
     }
     Ok(response)
@@ -346,12 +340,9 @@ struct AuthorizeResponse {
 }
 
 /// `POST /v1/agent/connect/authorize`: whether the holder of a certificate may connect to a service of this agent.
-pub(crate) async fn authorize<A: Api>(
-    server: &Server<A>,
-    mut request: Request,
-) -> Result<Response, Error> {
-    check_scope(server.settings(), &request.params)?;
-    let body = request.json_body(server.settings()).await?;
+pub(crate) async fn authorize(context: &Context, mut request: Request) -> Result<Response, Error> {
+    check_scope(context.settings(), &request.params)?;
+    let body = request.json_body(context.settings()).await?;
     let asked: AuthorizeRequest = json::decode_strict(&body, &["clientcertserial"])?;
     let refuse = |text: &'static str| Err(Error::bad_request(text));
     if asked.target.is_empty() {
@@ -359,7 +350,7 @@ pub(crate) async fn authorize<A: Api>(
     }
 
     let target = bare(&asked.target)?;
-    server.authorize(Resource::Service, target, Access::Write)?;
+    context.authorize(Resource::Service, target, Access::Write)?;
     let source = match spiffe::parse(&asked.clientcerturi) {
         None => return refuse("ClientCertURI not a valid Connect identifier"),
         Some(spiffe::Id::Agent(_) | spiffe::Id::Other) => {
@@ -370,12 +361,12 @@ pub(crate) async fn authorize<A: Api>(
         Some(spiffe::Id::Service(id)) => format!("{}/{}", id.namespace, id.service),
     };
 
-    let (decision, headers) = decide_at_agent(server, &request.params, &source, target).await?;
+    let (decision, headers) = decide_at_agent(context, &request.params, &source, target).await?;
     let headers = headers.with_effective_consistency();
     let (authorized, reason) = match decision {
         None => (
-            server.intentions_allow_by_default(),
-            if server.settings().has_intention_policy {
+            context.intentions_allow_by_default(),
+            if context.settings().has_intention_policy {
                 "Default intention policy".to_owned()
             } else {
                 "Default behavior configured by ACLs".to_owned()
@@ -391,7 +382,7 @@ pub(crate) async fn authorize<A: Api>(
         ),
     };
     let answer = AuthorizeResponse { authorized, reason };
-    Ok(headers.add_to(server.json(&request.params, &answer)))
+    Ok(headers.add_to(context.json(&request.params, &answer)))
 }
 
 #[cfg(test)]

@@ -4,12 +4,12 @@ use hyper::StatusCode;
 use serde::{Deserialize, Serialize};
 
 use super::catalog::{named, named_in_body, unexpected};
+use crate::Context;
 use crate::blocking::{check_scope, read};
 use crate::error::Error;
 use crate::json;
 use crate::request::{Params, Request};
 use crate::response::{Response, empty};
-use crate::{Api, Server};
 use agent_state::{Answer, NodeCoordinate, Query};
 use agent_types::coordinate::{Coordinate, DIMENSIONS};
 
@@ -34,12 +34,9 @@ struct DatacenterView<'a> {
 }
 
 /// `GET /v1/coordinate/datacenters`: the coordinates of all servers by datacenter, nearest first.
-pub(crate) async fn datacenters<A: Api>(
-    server: &Server<A>,
-    request: &Request,
-) -> Result<Response, Error> {
-    check_scope(server.settings(), &request.params)?;
-    let found = server.api().datacenters().await?;
+pub(crate) async fn datacenters(context: &Context, request: &Request) -> Result<Response, Error> {
+    check_scope(context.settings(), &request.params)?;
+    let found = context.node().datacenters().await?;
     let views: Vec<_> = found
         .iter()
         .map(|datacenter| DatacenterView {
@@ -56,29 +53,26 @@ pub(crate) async fn datacenters<A: Api>(
                 .collect(),
         })
         .collect();
-    Ok(server.json(&request.params, &views))
+    Ok(context.json(&request.params, &views))
 }
 
 /// `GET /v1/coordinate/nodes`: the coordinates of all nodes.
-pub(crate) async fn nodes<A: Api>(
-    server: &Server<A>,
-    request: &Request,
-) -> Result<Response, Error> {
-    let (answer, headers) = read(server, &request.params, Query::Coordinates).await?;
+pub(crate) async fn nodes(context: &Context, request: &Request) -> Result<Response, Error> {
+    let (answer, headers) = read(context, &request.params, Query::Coordinates).await?;
     let Answer::Coordinates(rows) = answer else {
         return Err(unexpected());
     };
-    Ok(headers.add_to(server.json(&request.params, &views(&request.params, &rows))))
+    Ok(headers.add_to(context.json(&request.params, &views(&request.params, &rows))))
 }
 
 /// `GET /v1/coordinate/node/NAME`: a list with one node's coordinate. 404 if it is unknown.
-pub(crate) async fn node<A: Api>(
-    server: &Server<A>,
+pub(crate) async fn node(
+    context: &Context,
     request: &Request,
     name: String,
 ) -> Result<Response, Error> {
     let node = named(name, "Missing node name")?;
-    let (answer, headers) = read(server, &request.params, Query::NodeCoordinate { node }).await?;
+    let (answer, headers) = read(context, &request.params, Query::NodeCoordinate { node }).await?;
     let Answer::Coordinates(rows) = answer else {
         return Err(unexpected());
     };
@@ -86,7 +80,7 @@ pub(crate) async fn node<A: Api>(
     Ok(headers.add_to(if views.is_empty() {
         empty(StatusCode::NOT_FOUND)
     } else {
-        server.json(&request.params, &views)
+        context.json(&request.params, &views)
     }))
 }
 
@@ -121,12 +115,9 @@ struct CoordBody {
 }
 
 /// `PUT /v1/coordinate/update`: sets a node's coordinate.
-pub(crate) async fn update<A: Api>(
-    server: &Server<A>,
-    mut request: Request,
-) -> Result<Response, Error> {
-    check_scope(server.settings(), &request.params)?;
-    let body = request.json_body(server.settings()).await?;
+pub(crate) async fn update(context: &Context, mut request: Request) -> Result<Response, Error> {
+    check_scope(context.settings(), &request.params)?;
+    let body = request.json_body(context.settings()).await?;
     let body = json::decode_strict(&body, &["token"])?;
     let Update {
         datacenter,
@@ -150,7 +141,7 @@ pub(crate) async fn update<A: Api>(
         return Err(Error::internal("invalid coordinate"));
     }
 
-    let target = named_in_body(server, &request.params, &datacenter);
-    target.api().update_coordinate(&node, place).await?;
+    let target = named_in_body(context, &request.params, &datacenter);
+    target.node().update_coordinate(&node, place).await?;
     Ok(empty(StatusCode::OK))
 }

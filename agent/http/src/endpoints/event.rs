@@ -6,11 +6,11 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use super::catalog::named;
+use crate::Context;
 use crate::blocking::{check_scope, mark_filtered, wait};
 use crate::error::Error;
 use crate::request::{Params, Request};
 use crate::response::{Response, Value};
-use crate::{Api, Server};
 use agent_gossip::UserEvent;
 use agent_node::recent_events as events;
 
@@ -46,18 +46,18 @@ impl<'a> EventView<'a> {
 }
 
 /// `PUT /v1/event/fire/NAME`: broadcasts a user event.
-pub(crate) async fn fire<A: Api>(
-    server: &Server<A>,
+pub(crate) async fn fire(
+    context: &Context,
     mut request: Request,
     name: String,
 ) -> Result<Response, Error> {
-    check_scope(server.settings(), &request.params)?;
+    check_scope(context.settings(), &request.params)?;
     let name = named(name, "Missing name")?;
     // A smaller payload may still exceed the limit together with the name and filters, which is checked below.
     let payload = request.body(events::SIZE_MAX, None).await?;
     let text = |name| request.params.get(name).unwrap_or_default().to_owned();
     let event = UserEvent {
-        id: server.random().uuid(),
+        id: context.random().uuid(),
         ltime: 0,
         name,
         payload,
@@ -66,24 +66,24 @@ pub(crate) async fn fire<A: Api>(
         tag: text("tag"),
     };
     events::check(&event).map_err(|error| Error::internal(error.to_string()))?;
-    server.api().fire(event.clone()).await?;
-    Ok(server.json(&request.params, &EventView::of(&event)))
+    context.node().fire(event.clone()).await?;
+    Ok(context.json(&request.params, &EventView::of(&event)))
 }
 
 /// `GET /v1/event/list`: the recent events that this agent received, oldest first. `?index=` waits for a new event.
-pub(crate) async fn list<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
+pub(crate) async fn list(context: &Context, request: &Request) -> Result<Response, Error> {
     let params = &request.params;
-    check_scope(server.settings(), params)?;
-    let (index, wait) = wait(server.settings(), server.random(), params, false)?;
-    let mut changes = server.api().events().watch();
+    check_scope(context.settings(), params)?;
+    let (index, wait) = wait(context.settings(), context.random(), params, false)?;
+    let mut changes = context.node().events().watch();
     let timeout = tokio::time::sleep(wait);
     tokio::pin!(timeout);
     let mut after_wait = None;
     loop {
-        let server = after_wait.as_ref().unwrap_or(server);
+        let context = after_wait.as_ref().unwrap_or(context);
         changes.mark_unchanged();
-        let (shown, now) = list_response(server, params);
-        let has_ended = timeout.is_elapsed() || server.shutdown().is_cancelled();
+        let (shown, now) = list_response(context, params);
+        let has_ended = timeout.is_elapsed() || context.shutdown().is_cancelled();
         // The index is derived from an event ID and is not monotonic, so any different index means a change.
         if index == 0 || now != index || has_ended {
             return Ok(shown);
@@ -92,21 +92,21 @@ pub(crate) async fn list<A: Api>(server: &Server<A>, request: &Request) -> Resul
             biased;
             // Cannot fail: the sender belongs to the node, which outlives this request.
             _ = changes.changed() => {}
-            () = server.shutdown().cancelled() => {}
+            () = context.shutdown().cancelled() => {}
             () = &mut timeout => {}
         }
-        after_wait = Some(server.with_current_permissions().await?);
+        after_wait = Some(context.with_current_permissions().await?);
     }
 }
 
 /// The current response and its index. The index is 1 without events, so that a client that blocks on it does not spin.
 ///
 /// Only the name is a filter, as in Consul: `?node=` and the others select the agents that receive an event.
-fn list_response<A: Api>(server: &Server<A>, params: &Params) -> (Response, u64) {
-    let found = server
-        .api()
+fn list_response(context: &Context, params: &Params) -> (Response, u64) {
+    let found = context
+        .node()
         .events()
-        .list(params.non_empty("name"), server.permissions());
+        .list(params.non_empty("name"), context.permissions());
     let index = found
         .rows
         .last()
@@ -116,7 +116,7 @@ fn list_response<A: Api>(server: &Server<A>, params: &Params) -> (Response, u64)
         .iter()
         .map(|event| EventView::of(event))
         .collect();
-    let mut response = server.json(params, &views);
+    let mut response = context.json(params, &views);
     response.set("X-Consul-Index", Value::Number(index));
-    (mark_filtered(server, response, found.is_partial), index)
+    (mark_filtered(context, response, found.is_partial), index)
 }

@@ -3,6 +3,7 @@
 use super::catalog::{
     count_query, has_meta, named, node_meta, tags, unexpected, with_central_config,
 };
+use crate::Context;
 use crate::blocking::Headers;
 use crate::error::Error;
 use crate::near_sort::NearSort;
@@ -10,24 +11,19 @@ use crate::render::{Shape, read_and_render};
 use crate::request::{Params, Request};
 use crate::result_filter::ResultFilter;
 use crate::server::ResponseFuture;
-use crate::{Api, Server};
 use agent_state::filter::schema;
 use agent_state::views::{CheckView, HealthView};
 use agent_state::{Answer, Query};
 
 /// `GET /v1/health/node/NAME`: the checks of a node.
-pub(crate) fn node<A: Api>(
-    server: &Server<A>,
-    request: Request,
-    name: String,
-) -> ResponseFuture<'_> {
+pub(crate) fn node(context: &Context, request: Request, name: String) -> ResponseFuture<'_> {
     let query = named(name, "Missing node name").map(|node| Query::NodeChecks { node });
-    list(server, request.params, query)
+    list(context, request.params, query)
 }
 
 /// `GET /v1/health/checks/SERVICE`: the checks of a service.
-pub(crate) fn service_checks<A: Api>(
-    server: &Server<A>,
+pub(crate) fn service_checks(
+    context: &Context,
     request: Request,
     name: String,
 ) -> ResponseFuture<'_> {
@@ -43,15 +39,11 @@ pub(crate) fn service_checks<A: Api>(
             }
         }
     });
-    list(server, request.params, query)
+    list(context, request.params, query)
 }
 
 /// `GET /v1/health/state/STATE`: the checks in a state.
-pub(crate) fn state<A: Api>(
-    server: &Server<A>,
-    request: Request,
-    name: String,
-) -> ResponseFuture<'_> {
+pub(crate) fn state(context: &Context, request: Request, name: String) -> ResponseFuture<'_> {
     let meta = node_meta(&request.params);
     let query = named(name, "Missing check state").map(|state| {
         if meta.is_empty() {
@@ -64,21 +56,17 @@ pub(crate) fn state<A: Api>(
             }
         }
     });
-    list(server, request.params, query)
+    list(context, request.params, query)
 }
 
-fn list<A: Api>(
-    server: &Server<A>,
-    params: Params,
-    query: Result<Query, Error>,
-) -> ResponseFuture<'_> {
+fn list(context: &Context, params: Params, query: Result<Query, Error>) -> ResponseFuture<'_> {
     let parsed =
         query.and_then(|query| Ok((query, ResultFilter::from_params(&params, &schema::CHECK)?)));
-    read_and_render(server, params, parsed, Some(Shape::Checks), show_checks)
+    read_and_render(context, params, parsed, Some(Shape::Checks), show_checks)
 }
 
-fn show_checks<A: Api>(
-    server: &Server<A>,
+fn show_checks(
+    context: &Context,
     params: Params,
     filter: ResultFilter,
     answer: Answer,
@@ -88,10 +76,10 @@ fn show_checks<A: Api>(
         let Answer::Checks(mut found) = answer else {
             return Err(unexpected());
         };
-        let near = NearSort::from_params(server, &params).await?;
+        let near = NearSort::from_params(context, &params).await?;
         near.sort(&mut found, |check| &check.node);
         Ok(
-            headers.add_to(server.catalog_list(&params, filter, found, |check, out| {
+            headers.add_to(context.catalog_list(&params, filter, found, |check, out| {
                 out.push(&CheckView::of(check))
             })),
         )
@@ -99,13 +87,9 @@ fn show_checks<A: Api>(
 }
 
 /// `GET /v1/health/service/NAME`: the instances of a service with their checks.
-pub(crate) fn service<A: Api>(
-    server: &Server<A>,
-    request: Request,
-    name: String,
-) -> ResponseFuture<'_> {
-    count_query(server, "health.service", &request.params, &name);
-    instances(server, request, name, |service, tags, passing| {
+pub(crate) fn service(context: &Context, request: Request, name: String) -> ResponseFuture<'_> {
+    count_query(context, "health.service", &request.params, &name);
+    instances(context, request, name, |service, tags, passing| {
         Query::ServiceHealth {
             service,
             tags,
@@ -115,13 +99,9 @@ pub(crate) fn service<A: Api>(
 }
 
 /// `GET /v1/health/connect/NAME`: the proxies and native instances of a service in the mesh, with their checks.
-pub(crate) fn connect<A: Api>(
-    server: &Server<A>,
-    request: Request,
-    name: String,
-) -> ResponseFuture<'_> {
-    count_query(server, "health.connect", &request.params, &name);
-    instances(server, request, name, |service, tags, passing| {
+pub(crate) fn connect(context: &Context, request: Request, name: String) -> ResponseFuture<'_> {
+    count_query(context, "health.connect", &request.params, &name);
+    instances(context, request, name, |service, tags, passing| {
         Query::MeshHealth {
             service,
             tags,
@@ -131,13 +111,9 @@ pub(crate) fn connect<A: Api>(
 }
 
 /// `GET /v1/health/ingress/NAME`: the ingress gateways that expose a service, with their checks.
-pub(crate) fn ingress<A: Api>(
-    server: &Server<A>,
-    request: Request,
-    name: String,
-) -> ResponseFuture<'_> {
-    count_query(server, "health.ingress", &request.params, &name);
-    instances(server, request, name, |service, tags, passing| {
+pub(crate) fn ingress(context: &Context, request: Request, name: String) -> ResponseFuture<'_> {
+    count_query(context, "health.ingress", &request.params, &name);
+    instances(context, request, name, |service, tags, passing| {
         Query::IngressHealth {
             service,
             tags,
@@ -146,8 +122,8 @@ pub(crate) fn ingress<A: Api>(
     })
 }
 
-fn instances<A: Api>(
-    server: &Server<A>,
+fn instances(
+    context: &Context,
     request: Request,
     name: String,
     query: impl FnOnce(String, Vec<String>, bool) -> Query,
@@ -158,11 +134,11 @@ fn instances<A: Api>(
         let query = query(service, tags(&params), params.switch("passing")?);
         Ok((with_central_config(&params, query), filter))
     });
-    read_and_render(server, params, parsed, Some(Shape::Health), show_instances)
+    read_and_render(context, params, parsed, Some(Shape::Health), show_instances)
 }
 
-fn show_instances<A: Api>(
-    server: &Server<A>,
+fn show_instances(
+    context: &Context,
     params: Params,
     filter: ResultFilter,
     answer: Answer,
@@ -176,13 +152,13 @@ fn show_instances<A: Api>(
         if params.non_empty("peer").is_some() {
             found.clear();
         }
-        let near = NearSort::from_params(server, &params).await?;
+        let near = NearSort::from_params(context, &params).await?;
         near.sort(&mut found, |entry| &entry.node.node);
         let meta = node_meta(&params);
         if !meta.is_empty() {
             found.retain(|entry| has_meta(&entry.node, &meta));
         }
-        let response = server.catalog_list(&params, filter, found, |entry, out| {
+        let response = context.catalog_list(&params, filter, found, |entry, out| {
             out.push(&HealthView::of(entry))
         });
         Ok(headers.add_to(response))

@@ -4,13 +4,13 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::catalog::unexpected;
+use crate::Context;
 use crate::blocking::{check_scope, read};
 use crate::error::Error;
 use crate::key_slashes::{self, Action, Extent};
 use crate::request::{Params, Request};
 use crate::response::Response;
 use crate::server::restrictions::check_path;
-use crate::{Api, Server};
 use agent_state::{
     Answer, Command, Difference, Outcome, Query, RevisedTable, RevisionAnswer, RevisionCommand,
     RevisionQuery, RowVersion, Scope, Undo, UndoTarget, entries,
@@ -19,41 +19,43 @@ use agent_state::{
 const OFF: &str = "the history is off: set history { enabled = true } on the servers. Recording starts when all servers run 0.4.0 or later. To restore keys from a snapshot instead, run 'agent snapshot restore -prefix'";
 
 /// `/v1/history/TABLE/NAME`: lists changes or deleted keys, or purges the history.
-pub(crate) async fn history<A: Api>(
-    server: &Server<A>,
+pub(crate) async fn history(
+    context: &Context,
     request: Request,
     table: RevisedTable,
     name: String,
 ) -> Result<Response, Error> {
     let params = &request.params;
-    let scope = scope(server, &request, table, name).await?;
+    let scope = scope(context, &request, table, name).await?;
     match request.method.as_str() {
         "DELETE" if params.is_set("deleted") => Err(Error::bad_request(
             "A purge cannot be limited by ?deleted: purge each key, or all keys with ?recurse",
         )),
         "DELETE" => {
             change(
-                server,
+                context,
                 params,
                 &scope,
                 RevisionCommand::Purge(scope.clone()),
             )
             .await
         }
-        _ if params.is_set("deleted") => query(server, params, RevisionQuery::Deleted(scope)).await,
-        _ => query(server, params, RevisionQuery::Edits(scope)).await,
+        _ if params.is_set("deleted") => {
+            query(context, params, RevisionQuery::Deleted(scope)).await
+        }
+        _ => query(context, params, RevisionQuery::Edits(scope)).await,
     }
 }
 
 /// `/v1/undo/TABLE/NAME`: previews or performs an undo.
-pub(crate) async fn undo<A: Api>(
-    server: &Server<A>,
+pub(crate) async fn undo(
+    context: &Context,
     request: Request,
     table: RevisedTable,
     name: String,
 ) -> Result<Response, Error> {
     let params = &request.params;
-    let scope = scope(server, &request, table, name).await?;
+    let scope = scope(context, &request, table, name).await?;
     params.exclusive(&["to", "time"])?;
     if request.method == "GET" {
         let to = match (params.number("to")?, params.get("time")) {
@@ -61,7 +63,7 @@ pub(crate) async fn undo<A: Api>(
             (None, Some(text)) => UndoTarget::Time(unix_ms(text)?),
             (None, None) => UndoTarget::Previous,
         };
-        return query(server, params, RevisionQuery::Undo(scope, to)).await;
+        return query(context, params, RevisionQuery::Undo(scope, to)).await;
     }
     let required = |name: &str| {
         let text = "Missing ?to, ?read-at or ?count: send a GET request first, and pass the fields Index, ReadAt and Count of its response";
@@ -73,17 +75,17 @@ pub(crate) async fn undo<A: Api>(
         read_at: required("read-at")?,
         count: usize::try_from(required("count")?).unwrap_or(usize::MAX),
     };
-    change(server, params, &scope, RevisionCommand::Undo(undo)).await
+    change(context, params, &scope, RevisionCommand::Undo(undo)).await
 }
 
-async fn scope<A: Api>(
-    server: &Server<A>,
+async fn scope(
+    context: &Context,
     request: &Request,
     table: RevisedTable,
     name: String,
 ) -> Result<Scope, Error> {
     let params = &request.params;
-    check_scope(server.settings(), params)?;
+    check_scope(context.settings(), params)?;
     let is_prefix = params.is_set("recurse") || params.is_set("deleted");
     let (path, name) = match table {
         RevisedTable::Keys => {
@@ -92,12 +94,12 @@ async fn scope<A: Api>(
                 "GET" => Action::Read(extent),
                 _ => Action::Delete(extent),
             };
-            let key = key_slashes::resolve(server, params, name, action).await?;
+            let key = key_slashes::resolve(context, params, name, action).await?;
             (format!("/v1/kv/{key}"), key)
         }
         RevisedTable::Entries => (format!("/v1/config/{name}"), name.to_lowercase()),
     };
-    check_path(server.settings(), &path)?;
+    check_path(context.settings(), &path)?;
     if name.is_empty() && !is_prefix {
         return Err(Error::bad_request("Missing name, or ?recurse"));
     }
@@ -117,8 +119,8 @@ fn unix_ms(text: &str) -> Result<u64, Error> {
 }
 
 /// Proposes a history command, but only if the history is enabled. A 0.3.0 server would stop if it received this command.
-async fn change<A: Api>(
-    server: &Server<A>,
+async fn change(
+    context: &Context,
     params: &Params,
     scope: &Scope,
     step: RevisionCommand,
@@ -127,17 +129,17 @@ async fn change<A: Api>(
         is_prefix: false,
         ..scope.clone()
     };
-    query(server, &Params::default(), RevisionQuery::Edits(single)).await?;
-    let outcome = server.apply(Command::Revisions(Box::new(step))).await?;
-    Ok(server.json(params, &(outcome != Outcome::Bool(false))))
+    query(context, &Params::default(), RevisionQuery::Edits(single)).await?;
+    let outcome = context.apply(Command::Revisions(Box::new(step))).await?;
+    Ok(context.json(params, &(outcome != Outcome::Bool(false))))
 }
 
-async fn query<A: Api>(
-    server: &Server<A>,
+async fn query(
+    context: &Context,
     params: &Params,
     query: RevisionQuery,
 ) -> Result<Response, Error> {
-    let (answer, headers) = read(server, params, Query::Revisions(Box::new(query))).await?;
+    let (answer, headers) = read(context, params, Query::Revisions(Box::new(query))).await?;
     let Answer::Revisions(answer) = answer else {
         return Err(unexpected());
     };
@@ -165,7 +167,7 @@ async fn query<A: Api>(
             "ResultsFilteredByACLs": headers.is_filtered(),
         }),
     };
-    Ok(headers.add_to(server.json(params, &body)))
+    Ok(headers.add_to(context.json(params, &body)))
 }
 
 fn show(differences: &[Difference]) -> Value {

@@ -13,13 +13,13 @@ use uuid::Uuid;
 use super::catalog::unexpected;
 use super::config::change;
 use super::session::parse_id;
+use crate::Context;
 use crate::blocking::{Headers, check_scope, read, read_or_last_known};
 use crate::error::{Error, wrong_method};
 use crate::json;
 use crate::request::{Params, Request};
 use crate::response::Response;
 use crate::result_filter::ResultFilter;
-use crate::{Api, Server};
 use agent_acl::{Access, Resource};
 use agent_env::Backoff;
 use agent_node::ReadOptions;
@@ -47,28 +47,25 @@ const IGNORED_FIELDS: &[&str] = &[
 static ANY: Schema = Schema::Any;
 
 /// `/v1/connect/intentions`: lists all intentions, or creates one with an id.
-pub(crate) async fn all<A: Api>(
-    server: &Server<A>,
-    mut request: Request,
-) -> Result<Response, Error> {
+pub(crate) async fn all(context: &Context, mut request: Request) -> Result<Response, Error> {
     if request.method != "POST" {
         let filter = ResultFilter::from_params(&request.params, &ANY)?;
-        let (found, headers) = list(server, &request.params).await?;
+        let (found, headers) = list(context, &request.params).await?;
         let shown = filter.apply(found.iter().map(Intention::show));
-        return Ok(headers.add_to(server.json(&request.params, &shown)));
+        return Ok(headers.add_to(context.json(&request.params, &shown)));
     }
-    let wanted = decode(server, &mut request).await?;
+    let wanted = decode(context, &mut request).await?;
     if !wanted.id.is_empty() {
         return Err(Error::internal(
             "ID must be empty when creating a new intention",
         ));
     }
     let wanted = IntentionRequest {
-        id: server.random().uuid().to_string(),
+        id: context.random().uuid().to_string(),
         ..wanted
     };
-    put(server, &wanted, true).await?;
-    Ok(server.json(&request.params, &Created { id: &wanted.id }))
+    put(context, &wanted, true).await?;
+    Ok(context.json(&request.params, &Created { id: &wanted.id }))
 }
 
 #[derive(Serialize)]
@@ -78,58 +75,54 @@ struct Created<'a> {
 }
 
 /// `/v1/connect/intentions/`: `match`, `check`, `exact`, or an intention by id.
-pub(crate) async fn one<A: Api>(
-    server: &Server<A>,
+pub(crate) async fn one(
+    context: &Context,
     request: Request,
     rest: String,
 ) -> Result<Response, Error> {
     let method = request.method.as_str();
     match (rest.as_str(), method) {
-        ("match", "GET") => matching(server, &request).await,
-        ("check", "GET") => check(server, &request).await,
+        ("match", "GET") => matching(context, &request).await,
+        ("check", "GET") => check(context, &request).await,
         ("match" | "check", method) => Ok(wrong_method(method, &["GET"])),
-        ("exact", "GET") => show_exact(server, &request).await,
-        ("exact", "PUT") => put_exact(server, request).await,
-        ("exact", _) => delete_exact(server, &request).await,
+        ("exact", "GET") => show_exact(context, &request).await,
+        ("exact", "PUT") => put_exact(context, request).await,
+        ("exact", _) => delete_exact(context, &request).await,
         _ => {
             let id = parse_id(&rest).ok_or_else(|| {
                 Error::bad_request(format!("Invalid intention id {rest:?}: not a UUID"))
             })?;
-            by_id(server, request, id).await
+            by_id(context, request, id).await
         }
     }
 }
 
-async fn by_id<A: Api>(
-    server: &Server<A>,
-    mut request: Request,
-    id: Uuid,
-) -> Result<Response, Error> {
+async fn by_id(context: &Context, mut request: Request, id: Uuid) -> Result<Response, Error> {
     let id = id.to_string();
     if request.method == "GET" {
-        let (found, headers) = list(server, &request.params).await?;
+        let (found, headers) = list(context, &request.params).await?;
         let found = found
             .iter()
             .find(|intention| intention.id() == id)
             .ok_or_else(unknown)?;
-        return Ok(headers.add_to(server.json(&request.params, &found.show())));
+        return Ok(headers.add_to(context.json(&request.params, &found.show())));
     }
 
-    check_scope(server.settings(), &request.params)?;
-    let found = entries_now(server).await?;
+    check_scope(context.settings(), &request.params)?;
+    let found = entries_now(context).await?;
     let known = intentions::all(&found)
         .into_iter()
         .find(|intention| intention.id() == id);
     if request.method == "PUT" {
         let known = known.ok_or_else(unknown)?;
-        let wanted = decode(server, &mut request).await?;
+        let wanted = decode(context, &mut request).await?;
         if !is_same_name(&known.destination, &wanted.destination) {
             return Err(Error::internal(
                 "Cannot modify Destination partition/namespace/name for an intention once it exists.",
             ));
         }
         put(
-            server,
+            context,
             &IntentionRequest {
                 id: id.clone(),
                 ..wanted
@@ -137,26 +130,26 @@ async fn by_id<A: Api>(
             false,
         )
         .await?;
-        return Ok(server.json(&request.params, &Created { id: &id }));
+        return Ok(context.json(&request.params, &Created { id: &id }));
     }
 
     let known = known.ok_or_else(unknown)?;
-    remove(server, &known.destination, |source| {
+    remove(context, &known.destination, |source| {
         source["LegacyID"] == id.as_str()
     })
     .await?;
-    Ok(server.json(&request.params, &true))
+    Ok(context.json(&request.params, &true))
 }
 
 fn unknown() -> Error {
     Error::not_found("Intention not found")
 }
 
-async fn show_exact<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
+async fn show_exact(context: &Context, request: &Request) -> Result<Response, Error> {
     let (source, destination) = ends(&request.params)?;
     let kind = intentions::KIND.to_owned();
     let name = destination.to_owned();
-    let read = |query| read_intentions(server, &request.params, query);
+    let read = |query| read_intentions(context, &request.params, query);
     let (found, headers) = match read(Query::Entry { kind, name }).await {
         // The token may not read the destination's entry. Retry by source, because permission on the source is enough, as for
         // `match`.
@@ -171,19 +164,19 @@ async fn show_exact<A: Api>(server: &Server<A>, request: &Request) -> Result<Res
     };
     let exact = |intention: &&Intention| intention.is_between(source, destination);
     let found = found.iter().find(exact).ok_or_else(unknown)?;
-    Ok(headers.add_to(server.json(&request.params, &found.show())))
+    Ok(headers.add_to(context.json(&request.params, &found.show())))
 }
 
-async fn put_exact<A: Api>(server: &Server<A>, mut request: Request) -> Result<Response, Error> {
+async fn put_exact(context: &Context, mut request: Request) -> Result<Response, Error> {
     let (source, destination) = ends(&request.params)?;
     let source = source.to_owned();
     let destination = destination.to_owned();
-    let body = decode(server, &mut request).await?;
+    let body = decode(context, &mut request).await?;
 
     let mut meta = Map::new();
     if !body.meta.is_empty() {
         // A client that does a read-modify-write sends the metadata back, so accept it if unchanged.
-        let found = entries_now(server).await?;
+        let found = entries_now(context).await?;
         let all = intentions::all(&found);
         let own = all
             .iter()
@@ -207,22 +200,22 @@ async fn put_exact<A: Api>(server: &Server<A>, mut request: Request) -> Result<R
         meta,
         ..body
     };
-    put(server, &wanted, false).await?;
-    Ok(server.json(&request.params, &true))
+    put(context, &wanted, false).await?;
+    Ok(context.json(&request.params, &true))
 }
 
-async fn delete_exact<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
-    check_scope(server.settings(), &request.params)?;
+async fn delete_exact(context: &Context, request: &Request) -> Result<Response, Error> {
+    check_scope(context.settings(), &request.params)?;
     let (source, destination) = ends(&request.params)?;
-    remove(server, destination, |candidate| {
+    remove(context, destination, |candidate| {
         intentions::is_source(candidate, source)
     })
     .await?;
-    Ok(server.json(&request.params, &true))
+    Ok(context.json(&request.params, &true))
 }
 
 /// `GET .../match`: the intentions of services as source or destination, by service name.
-async fn matching<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
+async fn matching(context: &Context, request: &Request) -> Result<Response, Error> {
     let params = &request.params;
     let end = match required(params, "by")? {
         "source" => End::Source,
@@ -241,7 +234,7 @@ async fn matching<A: Api>(server: &Server<A>, request: &Request) -> Result<Respo
         .map(str::to_owned)
         .collect();
     let query = Query::Graph(GraphQuery::Matching { end, services });
-    let (found, headers) = read_intentions(server, params, query).await?;
+    let (found, headers) = read_intentions(context, params, query).await?;
 
     let mut shown: BTreeMap<&str, Vec<Value>> = BTreeMap::new();
     for name in params.all("name") {
@@ -252,7 +245,7 @@ async fn matching<A: Api>(server: &Server<A>, request: &Request) -> Result<Respo
         shown.insert(name, of.into_iter().map(Intention::show).collect());
     }
     let headers = headers.with_effective_consistency();
-    Ok(headers.add_to(server.json(params, &shown)))
+    Ok(headers.add_to(context.json(params, &shown)))
 }
 
 /// Like [`bare`], but treats an unsupported prefix as part of the name.
@@ -261,7 +254,7 @@ fn service_of(name: &str) -> &str {
 }
 
 /// `GET .../check`: whether one service may connect to another.
-async fn check<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
+async fn check(context: &Context, request: &Request) -> Result<Response, Error> {
     let params = &request.params;
     let (source, destination) = ends(params)?;
     if let Some(kind) = params
@@ -270,21 +263,21 @@ async fn check<A: Api>(server: &Server<A>, request: &Request) -> Result<Response
     {
         return Err(Error::internal(format!("unsupported source-type {kind:?}")));
     }
-    let (decision, _) = decide(server, params, source, destination).await?;
+    let (decision, _) = decide(context, params, source, destination).await?;
     #[derive(Serialize)]
     #[serde(rename_all = "PascalCase")]
     struct Checked {
         allowed: bool,
     }
-    let by_default = server.intentions_allow_by_default();
+    let by_default = context.intentions_allow_by_default();
     let allowed = decision.map_or(by_default, |decision| decision.allowed);
-    Ok(server.json(params, &Checked { allowed }))
+    Ok(context.json(params, &Checked { allowed }))
 }
 
 /// Returns the decision of the intention that matches a connection, even if the token may not read that intention. `None` if none
 /// matches.
-async fn decide<A: Api>(
-    server: &Server<A>,
+async fn decide(
+    context: &Context,
     params: &Params,
     source: &str,
     destination: &str,
@@ -293,30 +286,30 @@ async fn decide<A: Api>(
         source: source.to_owned(),
         destination: destination.to_owned(),
     });
-    match read(server, params, query).await? {
+    match read(context, params, query).await? {
         (Answer::Graph(GraphAnswer::Connection(decision)), headers) => Ok((decision, headers)),
         _ => Err(unexpected()),
     }
 }
 
 /// Like [`decide`], but also works without a leader if the token may read the destination's intentions.
-pub(crate) async fn decide_at_agent<A: Api>(
-    server: &Server<A>,
+pub(crate) async fn decide_at_agent(
+    context: &Context,
     params: &Params,
     source: &str,
     destination: &str,
 ) -> Result<(Option<Decision>, Headers), Error> {
-    if !server
+    if !context
         .permissions()
         .may(Resource::Intention, destination, Access::Read)
     {
-        return decide(server, params, source, destination).await;
+        return decide(context, params, source, destination).await;
     }
     let query = Query::Graph(GraphQuery::Matching {
         end: End::Destination,
         services: vec![destination.to_owned()],
     });
-    match read_or_last_known(server, params, query).await? {
+    match read_or_last_known(context, params, query).await? {
         (Answer::Entries(found), headers) => {
             Ok((intentions::decide(&found, source, destination), headers))
         }
@@ -350,21 +343,18 @@ pub(crate) fn bare(name: &str) -> Result<&str, Error> {
     }
 }
 
-async fn list<A: Api>(
-    server: &Server<A>,
-    params: &Params,
-) -> Result<(Vec<Intention>, Headers), Error> {
+async fn list(context: &Context, params: &Params) -> Result<(Vec<Intention>, Headers), Error> {
     let kind = intentions::KIND.to_owned();
-    read_intentions(server, params, Query::Entries { kind }).await
+    read_intentions(context, params, Query::Entries { kind }).await
 }
 
 /// Runs a query that is answered with config entries.
-async fn read_intentions<A: Api>(
-    server: &Server<A>,
+async fn read_intentions(
+    context: &Context,
     params: &Params,
     query: Query,
 ) -> Result<(Vec<Intention>, Headers), Error> {
-    match read(server, params, query).await? {
+    match read(context, params, query).await? {
         (Answer::Entries(entries), headers) => Ok((intentions::all(&entries), headers)),
         _ => Err(unexpected()),
     }
@@ -373,19 +363,19 @@ async fn read_intentions<A: Api>(
 /// Checks that the token may change the intentions of a destination.
 ///
 /// The servers check this too. Without the check here, an entry that the token cannot read would be treated as missing.
-fn may_change<A: Api>(server: &Server<A>, destination: &str) -> Result<(), Error> {
-    if server.is_remote_datacenter() {
+fn may_change(context: &Context, destination: &str) -> Result<(), Error> {
+    if context.is_remote_datacenter() {
         Ok(())
     } else {
-        server.authorize(Resource::Intention, destination, Access::Write)
+        context.authorize(Resource::Intention, destination, Access::Write)
     }
 }
 
 /// All `service-intentions` config entries, read from the leader.
-async fn entries_now<A: Api>(server: &Server<A>) -> Result<Vec<Arc<ConfigEntry>>, Error> {
+async fn entries_now(context: &Context) -> Result<Vec<Arc<ConfigEntry>>, Error> {
     let kind = intentions::KIND.to_owned();
     let query = Query::Entries { kind };
-    let reply = server.api().read(query, ReadOptions::default()).await?;
+    let reply = context.node().read(query, ReadOptions::default()).await?;
     match reply.answer {
         Answer::Entries(entries) => Ok(entries),
         _ => Err(unexpected()),
@@ -400,15 +390,11 @@ fn entry_of<'a>(all: &'a [Arc<ConfigEntry>], destination: &str) -> Option<&'a Co
 }
 
 /// Adds or replaces an intention in its destination's config entry.
-async fn put<A: Api>(
-    server: &Server<A>,
-    wanted: &IntentionRequest,
-    only_new: bool,
-) -> Result<(), Error> {
-    may_change(server, &wanted.destination)?;
+async fn put(context: &Context, wanted: &IntentionRequest, only_new: bool) -> Result<(), Error> {
+    may_change(context, &wanted.destination)?;
     let mut pauses = PAUSES;
     for _ in 0..TRIES {
-        let found = entries_now(server).await?;
+        let found = entries_now(context).await?;
         let exists =
             |intention: &Intention| intention.is_between(&wanted.source, &wanted.destination);
         if only_new && intentions::all(&found).iter().any(exists) {
@@ -422,27 +408,27 @@ async fn put<A: Api>(
         let cas = Some(entry.map_or(0, |entry| entry.modify_index));
         let entry = intentions::put(entry, wanted).map_err(refused)?;
         let entry = Box::new(entry);
-        if change(server, ConfigEntryCommand::Set { entry, cas }).await? {
+        if change(context, ConfigEntryCommand::Set { entry, cas }).await? {
             return Ok(());
         }
-        let pause = pauses.next_pause(server.random());
+        let pause = pauses.next_pause(context.random());
         sleep(pause).await;
     }
     Err(contended())
 }
 
 /// Removes intentions from a destination's config entry. Succeeds if there are none.
-async fn remove<A: Api>(
-    server: &Server<A>,
+async fn remove(
+    context: &Context,
     destination: &str,
     gone: impl Fn(&Value) -> bool,
 ) -> Result<(), Error> {
-    may_change(server, destination)?;
+    may_change(context, destination)?;
     let mut pauses = PAUSES;
     for _ in 0..TRIES {
-        let found = entries_now(server).await?;
+        let found = entries_now(context).await?;
         let Some(entry) = entry_of(&found, destination) else {
-            return refuse_hidden(server, destination).await;
+            return refuse_hidden(context, destination).await;
         };
         let cas = Some(entry.modify_index);
         let step = match intentions::remove(entry, &gone).map_err(refused)? {
@@ -456,21 +442,21 @@ async fn remove<A: Api>(
                 cas,
             },
         };
-        if change(server, step).await? {
+        if change(context, step).await? {
             return Ok(());
         }
-        let pause = pauses.next_pause(server.random());
+        let pause = pauses.next_pause(context.random());
         sleep(pause).await;
     }
     Err(contended())
 }
 
 /// Fails if the destination has an entry that the token cannot read because the stored name differs in case.
-async fn refuse_hidden<A: Api>(server: &Server<A>, destination: &str) -> Result<(), Error> {
+async fn refuse_hidden(context: &Context, destination: &str) -> Result<(), Error> {
     let kind = intentions::KIND.to_owned();
     let name = destination.to_owned();
-    let reply = server
-        .api()
+    let reply = context
+        .node()
         .read(Query::Entry { kind, name }, ReadOptions::default())
         .await?;
     if reply.filtered {
@@ -507,12 +493,9 @@ struct Body {
     meta: Map<String, Value>,
 }
 
-async fn decode<A: Api>(
-    server: &Server<A>,
-    request: &mut Request,
-) -> Result<IntentionRequest, Error> {
-    check_scope(server.settings(), &request.params)?;
-    let body = request.json_body(server.settings()).await?;
+async fn decode(context: &Context, request: &mut Request) -> Result<IntentionRequest, Error> {
+    check_scope(context.settings(), &request.params)?;
+    let body = request.json_body(context.settings()).await?;
     let body: Body = json::decode_strict(&body, IGNORED_FIELDS)?;
     for namespace in [&body.sourcens, &body.destinationns] {
         if !matches!(namespace.as_str(), "" | "default") {
@@ -524,7 +507,7 @@ async fn decode<A: Api>(
     if !matches!(body.sourcetype.as_str(), "" | "consul") {
         return Err(Error::internal("SourceType must be set to 'consul'"));
     }
-    let now = jiff::Timestamp::from_millisecond(i64::try_from(server.unix_ms()).unwrap_or(0));
+    let now = jiff::Timestamp::from_millisecond(i64::try_from(context.unix_ms()).unwrap_or(0));
     Ok(IntentionRequest {
         source: body.sourcename,
         destination: body.destinationname,

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::{Response, Value, empty};
-use crate::{Api, Server, json};
+use crate::{Context, json};
 use agent_gossip::{KeyText, KeyringOp};
 use agent_node::PoolKeys;
 
@@ -25,10 +25,7 @@ struct View<'a> {
 }
 
 /// Lists, installs, uses or removes keys.
-pub(crate) async fn handle<A: Api>(
-    server: &Server<A>,
-    mut request: Request,
-) -> Result<Response, Error> {
+pub(crate) async fn handle(context: &Context, mut request: Request) -> Result<Response, Error> {
     #[derive(Deserialize, Default)]
     #[serde(default)]
     struct Body {
@@ -47,7 +44,7 @@ pub(crate) async fn handle<A: Api>(
         "GET" => KeyringOp::List,
         method => {
             let method = method.to_owned();
-            let body = request.json_body(server.settings()).await?;
+            let body = request.json_body(context.settings()).await?;
             let Body { key } = json::decode_strict(&body, &[])?;
             if key.is_empty() {
                 return Err(Error::bad_request("Missing key"));
@@ -61,11 +58,16 @@ pub(crate) async fn handle<A: Api>(
         }
     };
 
-    let pools = server.api().keyring(op.clone(), own_only).await?;
+    let pools = context.node().keyring(op.clone(), own_only).await?;
     refuse_errors(&pools)?;
     if op != KeyringOp::List {
         let mut response = empty(StatusCode::OK);
-        if let Some(warning) = server.api().pools().keyring_warning(server.permissions()) {
+        if let Some(warning) = context
+            .node()
+            .membership()
+            .pools()
+            .keyring_warning(context.permissions())
+        {
             response.set("X-Consul-Keyring-Warning", Value::Text(warning));
         }
         return Ok(response);
@@ -79,7 +81,7 @@ pub(crate) async fn handle<A: Api>(
         primary_keys: &pool.primary,
         num_nodes: pool.nodes,
     });
-    Ok(server.json(&request.params, &views.collect::<Vec<_>>()))
+    Ok(context.json(&request.params, &views.collect::<Vec<_>>()))
 }
 
 /// Fails if any node reported an error, listing the errors by gossip pool.

@@ -14,76 +14,76 @@ use crate::request::{Params, Request};
 use crate::response::{Body, Response, Value, empty};
 use crate::result_filter::ResultFilter;
 use crate::server::ResponseFuture;
-use crate::{Api, Server, key_names};
+use crate::{Context, key_names};
 use agent_state::{Answer, Command, KvCommand, KvEntry, KvForm, KvOp, KvWrite, Outcome, Query};
 
 /// Handles all methods of `/v1/kv/KEY`.
-pub(crate) fn handle<A: Api>(
-    server: &Server<A>,
+pub(crate) fn handle(
+    context: &Context,
     request: Request,
     key: String,
 ) -> impl Future<Output = Result<Response, Error>> + Send {
     // Box every future except GET, which blocking queries hold for a long time.
     let boxed: BoxFuture<'_, _> = match request.method.as_str() {
         _ if key_slashes::needs_lookup(&key, &request.params) => {
-            Box::pin(handle_extra_slashes(server, request, key))
+            Box::pin(handle_extra_slashes(context, request, key))
         }
-        "PUT" => put_any(server, request, key),
-        "DELETE" => Box::pin(delete(server, request, key)),
-        _ => return read_any(server, request, key),
+        "PUT" => put_any(context, request, key),
+        "DELETE" => Box::pin(delete(context, request, key)),
+        _ => return read_any(context, request, key),
     };
     Either::Right(boxed)
 }
 
 /// Handles a request for the key that a name with extra slashes means.
-async fn handle_extra_slashes<A: Api>(
-    server: &Server<A>,
+async fn handle_extra_slashes(
+    context: &Context,
     mut request: Request,
     name: String,
 ) -> Result<Response, Error> {
     let params = &mut request.params;
     match request.method.as_str() {
         "PUT" => {
-            let key = key_slashes::resolve(server, params, name, Action::Write).await?;
-            put_any(server, request, key).await
+            let key = key_slashes::resolve(context, params, name, Action::Write).await?;
+            put_any(context, request, key).await
         }
         "DELETE" => {
             let action = Action::Delete(Extent::prefix_if(params.has("recurse")));
-            let key = key_slashes::resolve(server, params, name, action).await?;
-            delete(server, request, key).await
+            let key = key_slashes::resolve(context, params, name, action).await?;
+            delete(context, request, key).await
         }
         _ => {
             let extent = Extent::prefix_if(params.has("keys") || params.has("recurse"));
-            let key = key_slashes::resolve_blocking(server, params, name, extent).await?;
-            read_any(server, request, key).await
+            let key = key_slashes::resolve_blocking(context, params, name, extent).await?;
+            read_any(context, request, key).await
         }
     }
 }
 
-fn put_any<A: Api>(server: &Server<A>, request: Request, key: String) -> ResponseFuture<'_> {
+fn put_any(context: &Context, request: Request, key: String) -> ResponseFuture<'_> {
     match key_names::problem(&key) {
-        None => Box::pin(put(server, request, key)),
-        Some(problem) => Box::pin(put_with_key_warning(server, request, key, problem)),
+        None => Box::pin(put(context, request, key)),
+        Some(problem) => Box::pin(put_with_key_warning(context, request, key, problem)),
     }
 }
 
 /// Reads a single key, or the key names or entries under a prefix.
-fn read_any<A: Api>(
-    server: &Server<A>,
+fn read_any(
+    context: &Context,
     request: Request,
     key: String,
 ) -> Either<impl Future<Output = Result<Response, Error>> + Send, ResponseFuture<'_>> {
     if request.params.has("keys") {
-        Either::Right(keys(server, request.params, key))
+        Either::Right(keys(context, request.params, key))
     } else if request.params.has("recurse") {
-        Either::Right(entries(server, request.params, key))
+        Either::Right(entries(context, request.params, key))
     } else {
-        Either::Left(get(server, request, key))
+        Either::Left(get(context, request, key))
     }
 }
 
-fn get<A: Api>(
-    server: &Server<A>,
+fn get(
+    context: &Context,
     request: Request,
     key: String,
 ) -> impl Future<Output = Result<Response, Error>> + Send {
@@ -91,13 +91,13 @@ fn get<A: Api>(
         Ok(key) => Query::KvGet { key },
         Err(error) => return Either::Right(ready(Err(error))),
     };
-    let found = read(server, &request.params, query);
+    let found = read(context, &request.params, query);
     Either::Left(found.map(move |found| {
         let (answer, headers) = found?;
         let params = &request.params;
         let response = match answer {
             Answer::Kv(Some(entry)) if params.has("raw") => raw(&entry),
-            Answer::Kv(Some(entry)) => server.compact_json(params, std::slice::from_ref(&entry)),
+            Answer::Kv(Some(entry)) => context.compact_json(params, std::slice::from_ref(&entry)),
             _ => empty(StatusCode::NOT_FOUND),
         };
         Ok(headers.add_to(response))
@@ -113,14 +113,14 @@ fn raw(entry: &KvEntry) -> Response {
     response
 }
 
-fn entries<A: Api>(server: &Server<A>, params: Params, prefix: String) -> ResponseFuture<'_> {
+fn entries(context: &Context, params: Params, prefix: String) -> ResponseFuture<'_> {
     let prefix = named(prefix).unwrap_or_default();
     if kv_pages::is_requested(&params) {
-        return Box::pin(kv_pages::read(server, params, prefix, KvForm::Entries));
+        return Box::pin(kv_pages::read(context, params, prefix, KvForm::Entries));
     }
 
     read_and_render(
-        server,
+        context,
         params,
         Ok((Query::KvList { prefix }, false)),
         Some(Shape::Entries),
@@ -128,19 +128,19 @@ fn entries<A: Api>(server: &Server<A>, params: Params, prefix: String) -> Respon
     )
 }
 
-fn keys<A: Api>(server: &Server<A>, params: Params, prefix: String) -> ResponseFuture<'_> {
+fn keys(context: &Context, params: Params, prefix: String) -> ResponseFuture<'_> {
     // `seperator` is the original misspelling, which clients still send.
     let separator = params.get("separator").or(params.get("seperator"));
     let separator = separator.unwrap_or_default().to_owned();
     if kv_pages::is_requested(&params) {
         let form = KvForm::Keys { separator };
-        return Box::pin(kv_pages::read(server, params, prefix, form));
+        return Box::pin(kv_pages::read(context, params, prefix, form));
     }
 
     let at_root = prefix.is_empty();
     let query = Query::KvKeys { prefix, separator };
     read_and_render(
-        server,
+        context,
         params,
         Ok((query, at_root)),
         Some(Shape::Keys),
@@ -148,8 +148,8 @@ fn keys<A: Api>(server: &Server<A>, params: Params, prefix: String) -> ResponseF
     )
 }
 
-fn show_list<A: Api>(
-    server: &Server<A>,
+fn show_list(
+    context: &Context,
     params: Params,
     may_be_empty: bool,
     answer: Answer,
@@ -158,10 +158,10 @@ fn show_list<A: Api>(
     let all = ResultFilter::default();
     let response = match answer {
         Answer::KvList(entries) if !entries.is_empty() => {
-            server.list(&params, all, entries, |entry, out| out.push(entry))
+            context.list(&params, all, entries, |entry, out| out.push(entry))
         }
         Answer::Keys(keys) if may_be_empty || !keys.is_empty() => {
-            server.list(&params, all, keys, |key, out| out.push(key))
+            context.list(&params, all, keys, |key, out| out.push(key))
         }
         _ => empty(StatusCode::NOT_FOUND),
     };
@@ -169,26 +169,26 @@ fn show_list<A: Api>(
 }
 
 /// Writes a key that Consul 1.22 and later reject, and sets the header that Consul's client shows as a warning.
-async fn put_with_key_warning<A: Api>(
-    server: &Server<A>,
+async fn put_with_key_warning(
+    context: &Context,
     request: Request,
     key: String,
     problem: &'static str,
 ) -> Result<Response, Error> {
-    key_names::check(server.settings(), &key)?;
-    let mut response = put(server, request, key).await?;
+    key_names::check(context.settings(), &key)?;
+    let mut response = put(context, request, key).await?;
     let warning = format!("Consul 1.22 and later reject this key: {problem}");
     response.set("X-Consul-KV-Warning", Value::Text(warning));
     Ok(response)
 }
 
-pub(crate) async fn put<A: Api>(
-    server: &Server<A>,
+pub(crate) async fn put(
+    context: &Context,
     mut request: Request,
     key: String,
 ) -> Result<Response, Error> {
     let key = named(key)?;
-    check_scope(server.settings(), &request.params)?;
+    check_scope(context.settings(), &request.params)?;
     request.params.exclusive(&["cas", "acquire", "release"])?;
 
     let flags = request.params.number("flags")?.unwrap_or(0);
@@ -209,12 +209,12 @@ pub(crate) async fn put<A: Api>(
         (_, _, Some(session)) => match session_id(session)? {
             Some(session) => Condition::Release(session),
             // A session ID that is not a UUID cannot hold a lock.
-            None => return Ok(server.json(&request.params, &false)),
+            None => return Ok(context.json(&request.params, &false)),
         },
         _ => Condition::None,
     };
 
-    let limit = server.settings().kv_max_value_size;
+    let limit = context.settings().kv_max_value_size;
     let value = request.body(limit, Some("kv_max_value_size")).await?;
     let write = KvWrite { value, flags };
     let op = match condition {
@@ -223,7 +223,7 @@ pub(crate) async fn put<A: Api>(
         Condition::Acquire(session) => KvOp::Lock { write, session },
         Condition::Release(session) => KvOp::Unlock { write, session },
     };
-    apply(server, &request, key, op).await
+    apply(context, &request, key, op).await
 }
 
 /// The condition of a write.
@@ -234,37 +234,33 @@ enum Condition {
     Release(Uuid),
 }
 
-async fn delete<A: Api>(
-    server: &Server<A>,
-    request: Request,
-    key: String,
-) -> Result<Response, Error> {
+async fn delete(context: &Context, request: Request, key: String) -> Result<Response, Error> {
     let params = &request.params;
-    check_scope(server.settings(), params)?;
+    check_scope(context.settings(), params)?;
     params.exclusive(&["recurse", "cas"])?;
     if params.has("recurse") {
-        return apply(server, &request, key, KvOp::DeleteTree).await;
+        return apply(context, &request, key, KvOp::DeleteTree).await;
     }
     let key = named(key)?;
     let op = match params.number("cas")? {
         Some(index) => KvOp::DeleteCas { index },
         None => KvOp::Delete,
     };
-    apply(server, &request, key, op).await
+    apply(context, &request, key, op).await
 }
 
 /// Proposes a change of a key. Not an `async fn`, which would hold the command while it waits.
-fn apply<'a, A: Api>(
-    server: &'a Server<A>,
+fn apply<'a>(
+    context: &'a Context,
     request: &'a Request,
     key: String,
     op: KvOp,
 ) -> impl Future<Output = Result<Response, Error>> + Send + 'a {
     let command = Command::Kv(KvCommand { key, op });
-    server.propose(command).map(|outcome| match outcome? {
-        Outcome::Bool(made) => Ok(server.json(&request.params, &made)),
+    context.propose(command).map(|outcome| match outcome? {
+        Outcome::Bool(made) => Ok(context.json(&request.params, &made)),
         Outcome::Error { text, .. } => Err(Error::internal(format!("raft apply failed: {text}"))),
-        _ => Ok(server.json(&request.params, &true)),
+        _ => Ok(context.json(&request.params, &true)),
     })
 }
 

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use serde::Serialize;
 
+use crate::Context;
 use crate::blocking::Read;
 use crate::error::Error;
 use crate::list::json_in_object;
 use crate::request::Params;
 use crate::response::{Body, Response};
-use crate::{Api, Server};
 use agent_node::{self as node, Found};
 use agent_state::{
     Answer, KV_PAGE_KEYS_MAX, KvCursor, KvForm, KvPage, KvPageQuery, KvStart, Query,
@@ -35,8 +35,8 @@ pub(super) fn is_requested(params: &Params) -> bool {
     names.any(|name| params.has(name))
 }
 
-pub(super) async fn read<A: Api>(
-    server: &Server<A>,
+pub(super) async fn read(
+    context: &Context,
     params: Params,
     prefix: String,
     form: KvForm,
@@ -48,33 +48,33 @@ pub(super) async fn read<A: Api>(
         page_size: page_size(&params)?,
     };
     let mut query = Query::KvPage(Box::new(page_query.clone()));
-    let read = Read::new(server, &params, &query)?;
+    let read = Read::new(context, &params, &query)?;
 
-    let found = match read.find(server, &query).await {
+    let found = match read.find(context, &query).await {
         // A server before 0.7.0 can only send all keys.
         Err(node::Error::Refused(_)) => {
             query = page_query.of_all_keys();
-            read.find(server, &query).await?
+            read.find(context, &query).await?
         }
         found => found?,
     };
-    let memory = reserve_memory(server, &found, &query).await;
-    let headers = read.headers(server, &found, found.index(&query));
+    let memory = reserve_memory(context, &found, &query).await;
+    let headers = read.headers(context, &found, found.index(&query));
     let reply = found.reply(&query).await;
 
     let page = match reply.answer {
         Answer::KvPage(page) => *page,
         all => page_query.page_of(all),
     };
-    let response = show(server, &params, &page_query.form, page);
+    let response = show(context, &params, &page_query.form, page);
     if let (Body::List(list), Some(memory)) = (&response.body, memory) {
         list.hold(memory, None);
     }
-    Ok(headers.filtered(server, reply.filtered).add_to(response))
+    Ok(headers.filtered(context, reply.filtered).add_to(response))
 }
 
-async fn reserve_memory<A: Api>(
-    server: &Server<A>,
+async fn reserve_memory(
+    context: &Context,
     found: &Found,
     query: &Query,
 ) -> Option<tokio::sync::OwnedSemaphorePermit> {
@@ -82,12 +82,12 @@ async fn reserve_memory<A: Api>(
         return None;
     }
     agent_env::move_to_pool().await;
-    let memory = server.memory().reserve(found.bytes(query)).await;
+    let memory = context.memory().reserve(found.bytes(query)).await;
     agent_env::move_to_pool().await;
     Some(memory)
 }
 
-fn show<A: Api>(server: &Server<A>, params: &Params, form: &KvForm, page: KvPage) -> Response {
+fn show(context: &Context, params: &Params, form: &KvForm, page: KvPage) -> Response {
     let head = Head {
         whole: page.is_whole,
         cursor: format!("{}-{:x}", page.cursor.index, page.cursor.view),
@@ -95,8 +95,8 @@ fn show<A: Api>(server: &Server<A>, params: &Params, form: &KvForm, page: KvPage
         deleted: page.deleted,
     };
 
-    let pretty = server.is_pretty(params);
-    let memory = server.memory();
+    let pretty = context.is_pretty(params);
+    let memory = context.memory();
     match form {
         KvForm::Entries => json_in_object(&head, "Entries", page.entries, pretty, memory),
         KvForm::Keys { .. } => json_in_object(&head, "Keys", page.keys, pretty, memory),

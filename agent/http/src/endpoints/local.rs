@@ -12,13 +12,13 @@ use serde::Deserialize;
 use serde_json::Value as Json;
 
 use super::catalog::named;
+use crate::Context;
 use crate::blocking::{check_scope, mark_filtered, wait};
 use crate::error::Error;
 use crate::json;
 use crate::request::{Params, Request};
 use crate::response::{Response, Value, empty, text};
 use crate::result_filter::ResultFilter;
-use crate::{Api, Server};
 use agent_config::service_definition::{RawDefinition, admission};
 use agent_local::{self as local, InstanceHealth};
 use agent_state::CheckStatus;
@@ -54,16 +54,13 @@ impl From<local::Error> for Error {
 }
 
 /// `GET /v1/agent/services`: services by id.
-pub(crate) async fn services<A: Api>(
-    server: &Server<A>,
-    request: &Request,
-) -> Result<Response, Error> {
+pub(crate) async fn services(context: &Context, request: &Request) -> Result<Response, Error> {
     let params = &request.params;
     let filter = ResultFilter::from_params(params, &schema::AGENT_SERVICE)?;
-    check_scope(server.settings(), params)?;
-    let services = server.local().services();
+    check_scope(context.settings(), params)?;
+    let services = context.local().services();
     let central = if services.rows.iter().any(|row| !row.kind.is_empty()) {
-        CentralConfig::of_all(server).await
+        CentralConfig::of_all(context).await
     } else {
         CentralConfig::default()
     };
@@ -71,7 +68,7 @@ pub(crate) async fn services<A: Api>(
         .rows
         .iter()
         .map(|row| {
-            let mut service = AgentService::of(row, server.settings());
+            let mut service = AgentService::of(row, context.settings());
             if let Some(proxy) = &mut service.proxy {
                 central.merge(row, proxy);
             }
@@ -79,42 +76,42 @@ pub(crate) async fn services<A: Api>(
         })
         .filter(|(_, service)| filter.matches(service))
         .collect();
-    let response = server.json(params, &shown);
-    Ok(mark_filtered(server, response, services.is_partial))
+    let response = context.json(params, &shown);
+    Ok(mark_filtered(context, response, services.is_partial))
 }
 
 /// `GET /v1/agent/service/ID`. `?hash=` waits until the service's content hash differs.
-pub(crate) async fn service<A: Api>(
-    server: &Server<A>,
+pub(crate) async fn service(
+    context: &Context,
     request: &Request,
     id: String,
 ) -> Result<Response, Error> {
     let params = &request.params;
-    check_scope(server.settings(), params)?;
+    check_scope(context.settings(), params)?;
     let id = named(id, "Missing service ID")?;
     let known = params.non_empty("hash");
     let wait = match known {
         None => Duration::ZERO,
-        Some(_) => wait(server.settings(), server.random(), params, true)?.1,
+        Some(_) => wait(context.settings(), context.random(), params, true)?.1,
     };
 
-    let mut version = server.local().watch();
+    let mut version = context.local().watch();
     let end = tokio::time::sleep(wait);
     tokio::pin!(end);
     let mut after_wait = None;
     loop {
-        let server = after_wait.as_ref().unwrap_or(server);
+        let context = after_wait.as_ref().unwrap_or(context);
         version.mark_unchanged();
-        let own = server.local().service(&id)?;
+        let own = context.local().service(&id)?;
         let own = own.ok_or_else(|| Error::not_found(format!("unknown service ID: {id}")))?;
-        let central = CentralConfig::of(server, &own).await;
+        let central = CentralConfig::of(context, &own).await;
         let row = central.merged(&own);
         let hash = content_hash(&row);
-        let has_ended = end.is_elapsed() || wait.is_zero() || server.shutdown().is_cancelled();
+        let has_ended = end.is_elapsed() || wait.is_zero() || context.shutdown().is_cancelled();
         if known != Some(&hash) || has_ended {
-            let mut shown = AgentService::of(&row, server.settings());
+            let mut shown = AgentService::of(&row, context.settings());
             shown.set_hash(&hash);
-            let mut response = server.json(params, &shown);
+            let mut response = context.json(params, &shown);
             response.set("X-Consul-Contenthash", Value::Text(hash));
             return Ok(response);
         }
@@ -122,35 +119,35 @@ pub(crate) async fn service<A: Api>(
         tokio::select! {
             () = &mut end => {}
             _ = version.changed() => {}
-            () = central.changed(server) => {}
-            () = server.shutdown().cancelled() => {}
+            () = central.changed(context) => {}
+            () = context.shutdown().cancelled() => {}
         }
-        after_wait = Some(server.with_current_permissions().await?);
+        after_wait = Some(context.with_current_permissions().await?);
     }
 }
 
 /// `PUT /v1/agent/service/register`: adds or replaces a service.
-pub(crate) async fn register_service<A: Api>(
-    server: &Server<A>,
+pub(crate) async fn register_service(
+    context: &Context,
     mut request: Request,
 ) -> Result<Response, Error> {
-    check_scope(server.settings(), &request.params)?;
-    let body = read_json(server, &mut request).await?;
-    let is_own_datacenter = body["Datacenter"] == server.settings().datacenter;
+    check_scope(context.settings(), &request.params)?;
+    let body = read_json(context, &mut request).await?;
+    let is_own_datacenter = body["Datacenter"] == context.settings().datacenter;
     let (raw, mut unknown) = RawDefinition::service(body).map_err(local::Error::from)?;
     unknown.retain(|name| !(is_own_datacenter && name == "Datacenter"));
     refuse_unknown(unknown, IGNORED_IN_SERVICE)?;
     let raw = raw.with_default_token(&request.token);
     for service in raw.new_services().map_err(local::Error::from)? {
         if let Some(conflict) =
-            agent_xds::upstream_conflict(&service.service, &server.settings().datacenter)
+            agent_xds::upstream_conflict(&service.service, &context.settings().datacenter)
         {
             return Err(Error::bad_request(format!("Invalid service: {conflict}")));
         }
     }
     let replace = request.params.is_set("replace-existing-checks");
-    let registrant = registrant(server, &request, &raw).await?;
-    let local = registrant.as_ref().unwrap_or(server).local();
+    let registrant = registrant(context, &request, &raw).await?;
+    let local = registrant.as_ref().unwrap_or(context).local();
     local.register_service(&raw, replace).await?;
     Ok(empty(StatusCode::OK))
 }
@@ -159,16 +156,16 @@ pub(crate) async fn register_service<A: Api>(
 ///
 /// This applies only on a client agent whose own ACL settings require no token. There, callers may put their token in the
 /// definition and send none with the request.
-async fn registrant<A: Api>(
-    server: &Server<A>,
+async fn registrant(
+    context: &Context,
     request: &Request,
     raw: &RawDefinition,
-) -> Result<Option<Server<A>>, Error> {
+) -> Result<Option<Context>, Error> {
     let secret = raw.0["token"].as_str().unwrap_or_default();
-    if secret.is_empty() || !request.token.0.is_empty() || !server.api().inherits_policy() {
+    if secret.is_empty() || !request.token.0.is_empty() || !context.node().inherits_policy() {
         return Ok(None);
     }
-    server
+    context
         .with_token(secret)
         .with_current_permissions()
         .await
@@ -176,40 +173,40 @@ async fn registrant<A: Api>(
 }
 
 /// `PUT /v1/agent/service/deregister/ID`.
-pub(crate) async fn deregister_service<A: Api>(
-    server: &Server<A>,
+pub(crate) async fn deregister_service(
+    context: &Context,
     request: &Request,
     id: String,
 ) -> Result<Response, Error> {
-    check_scope(server.settings(), &request.params)?;
+    check_scope(context.settings(), &request.params)?;
     let id = named(id, "Missing service ID")?;
-    server.local().deregister_service(&id).await?;
+    context.local().deregister_service(&id).await?;
     Ok(empty(StatusCode::OK))
 }
 
 /// `GET /v1/agent/checks`: checks by id.
-pub(crate) fn checks<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
+pub(crate) fn checks(context: &Context, request: &Request) -> Result<Response, Error> {
     let params = &request.params;
     let filter = ResultFilter::from_params(params, &schema::CHECK)?;
-    check_scope(server.settings(), params)?;
-    let checks = server.local().checks();
+    check_scope(context.settings(), params)?;
+    let checks = context.local().checks();
     let shown: BTreeMap<_, _> = checks
         .rows
         .iter()
         .map(|row| (&row.check_id, agent_state::views::CheckView::of(row)))
         .filter(|(_, check)| filter.matches(check))
         .collect();
-    let response = server.json(params, &shown);
-    Ok(mark_filtered(server, response, checks.is_partial))
+    let response = context.json(params, &shown);
+    Ok(mark_filtered(context, response, checks.is_partial))
 }
 
 /// `PUT /v1/agent/check/register`: adds or replaces a check.
-pub(crate) async fn register_check<A: Api>(
-    server: &Server<A>,
+pub(crate) async fn register_check(
+    context: &Context,
     mut request: Request,
 ) -> Result<Response, Error> {
-    check_scope(server.settings(), &request.params)?;
-    let body = read_json(server, &mut request).await?;
+    check_scope(context.settings(), &request.params)?;
+    let body = read_json(context, &mut request).await?;
     let (raw, unknown) = RawDefinition::check(body).map_err(local::Error::from)?;
     let raw = raw.with_default_token(&request.token);
     let check = raw.to_check();
@@ -219,8 +216,8 @@ pub(crate) async fn register_check<A: Api>(
         .is_ok_and(|check| check.service_id.is_empty());
     refuse_unknown(unknown, if is_of_node { &[] } else { IGNORED_IN_CHECK })?;
     let check = check.map_err(local::Error::from)?;
-    let registrant = registrant(server, &request, &raw).await?;
-    let local = registrant.as_ref().unwrap_or(server).local();
+    let registrant = registrant(context, &request, &raw).await?;
+    let local = registrant.as_ref().unwrap_or(context).local();
     // The registration reports a service that is missing or hidden.
     if let Ok(Some(health)) = local.health_by_id(&check.service_id) {
         let rows = &health.checks.rows;
@@ -235,28 +232,28 @@ pub(crate) async fn register_check<A: Api>(
 }
 
 /// `PUT /v1/agent/check/deregister/ID`.
-pub(crate) async fn deregister_check<A: Api>(
-    server: &Server<A>,
+pub(crate) async fn deregister_check(
+    context: &Context,
     request: &Request,
     id: String,
 ) -> Result<Response, Error> {
-    check_scope(server.settings(), &request.params)?;
+    check_scope(context.settings(), &request.params)?;
     let id = named(id, "Missing check ID")?;
-    server.local().deregister_check(&id).await?;
+    context.local().deregister_check(&id).await?;
     Ok(empty(StatusCode::OK))
 }
 
 /// `PUT /v1/agent/check/pass/ID`, `warn` and `fail`: sets the status of a TTL check. `?note=` is its output.
-pub(crate) async fn set_check_status<A: Api>(
-    server: &Server<A>,
+pub(crate) async fn set_check_status(
+    context: &Context,
     request: &Request,
     id: String,
     status: CheckStatus,
 ) -> Result<Response, Error> {
-    check_scope(server.settings(), &request.params)?;
-    server.admit_check_status(request, &id, status)?;
+    check_scope(context.settings(), &request.params)?;
+    context.admit_check_status(request, &id, status)?;
     let note = request.params.get("note").unwrap_or_default();
-    server
+    context
         .local()
         .heartbeat(&id, status, note, &request.token)
         .await?;
@@ -264,8 +261,8 @@ pub(crate) async fn set_check_status<A: Api>(
 }
 
 /// `PUT /v1/agent/check/update/ID`: sets the status and output of a TTL check from the body.
-pub(crate) async fn update_check<A: Api>(
-    server: &Server<A>,
+pub(crate) async fn update_check(
+    context: &Context,
     mut request: Request,
     id: String,
 ) -> Result<Response, Error> {
@@ -275,13 +272,13 @@ pub(crate) async fn update_check<A: Api>(
         status: String,
         output: String,
     }
-    check_scope(server.settings(), &request.params)?;
-    let body = request.json_body(server.settings()).await?;
+    check_scope(context.settings(), &request.params)?;
+    let body = request.json_body(context.settings()).await?;
     let Update { status, output } = json::decode_strict(&body, &[])?;
     let status = CheckStatus::parse(&status)
         .ok_or_else(|| Error::bad_request(format!("Invalid check status: '{status}'")))?;
-    server.admit_check_status(&request, &id, status)?;
-    server
+    context.admit_check_status(&request, &id, status)?;
+    context
         .local()
         .heartbeat(&id, status, &output, &request.token)
         .await?;
@@ -289,13 +286,13 @@ pub(crate) async fn update_check<A: Api>(
 }
 
 /// `PUT /v1/agent/maintenance` and `.../service/maintenance/ID`: enables or disables maintenance mode.
-pub(crate) async fn set_maintenance<A: Api>(
-    server: &Server<A>,
+pub(crate) async fn set_maintenance(
+    context: &Context,
     request: &Request,
     service: Option<String>,
 ) -> Result<Response, Error> {
     let params = &request.params;
-    check_scope(server.settings(), params)?;
+    check_scope(context.settings(), params)?;
     let service = service
         .map(|id| named(id, "Missing service ID"))
         .transpose()?;
@@ -305,7 +302,7 @@ pub(crate) async fn set_maintenance<A: Api>(
     let on = go_bool::parse(enable)
         .ok_or_else(|| Error::bad_request(format!("Invalid value for enable: {enable:?}")))?;
     let reason = params.get("reason").unwrap_or_default();
-    server
+    context
         .local()
         .set_maintenance(service.as_deref(), on.then_some(reason), &request.token.0)
         .await?;
@@ -313,41 +310,41 @@ pub(crate) async fn set_maintenance<A: Api>(
 }
 
 /// `GET /v1/agent/health/service/id/ID`: the health of one service, which also sets the HTTP status.
-pub(crate) fn health_by_id<A: Api>(
-    server: &Server<A>,
+pub(crate) fn health_by_id(
+    context: &Context,
     request: &Request,
     id: String,
 ) -> Result<Response, Error> {
     let params = &request.params;
-    check_scope(server.settings(), params)?;
+    check_scope(context.settings(), params)?;
     let id = named(id, "Missing serviceID")?;
-    let Some(health) = server.local().health_by_id(&id)? else {
+    let Some(health) = context.local().health_by_id(&id)? else {
         let why = format!("ServiceId {id} not found");
         let nothing = HealthOfService::nothing();
-        return Ok(health_response(server, params, 404, why, &nothing));
+        return Ok(health_response(context, params, 404, why, &nothing));
     };
     let (code, word) = aggregate_status(&health);
     let shown = HealthOfService::of(
         word,
         &health.service,
         &health.checks.rows,
-        server.settings(),
+        context.settings(),
     );
-    let response = health_response(server, params, code, word.to_owned(), &shown);
-    Ok(mark_filtered(server, response, health.checks.is_partial))
+    let response = health_response(context, params, code, word.to_owned(), &shown);
+    Ok(mark_filtered(context, response, health.checks.is_partial))
 }
 
 /// `GET /v1/agent/health/service/name/NAME`: the health of a service's instances on this agent. The least healthy instance sets
 /// the HTTP status.
-pub(crate) fn health_by_name<A: Api>(
-    server: &Server<A>,
+pub(crate) fn health_by_name(
+    context: &Context,
     request: &Request,
     name: String,
 ) -> Result<Response, Error> {
     let params = &request.params;
-    check_scope(server.settings(), params)?;
+    check_scope(context.settings(), params)?;
     let name = named(name, "Missing service Name")?;
-    let found = server.local().health_by_name(&name)?;
+    let found = context.local().health_by_name(&name)?;
 
     let mut code = 404;
     let mut why = format!("ServiceName {name} Not Found");
@@ -362,13 +359,13 @@ pub(crate) fn health_by_name<A: Api>(
             word,
             &health.service,
             &health.checks.rows,
-            server.settings(),
+            context.settings(),
         ));
     }
 
-    let response = health_response(server, params, code, why, &shown);
+    let response = health_response(context, params, code, why, &shown);
     let is_partial = found.iter().any(|health| health.checks.is_partial);
-    Ok(mark_filtered(server, response, is_partial))
+    Ok(mark_filtered(context, response, is_partial))
 }
 
 /// The HTTP status code and Consul's status name for the aggregated status of an instance's checks.
@@ -384,8 +381,8 @@ fn aggregate_status(health: &InstanceHealth) -> (u16, &'static str) {
 }
 
 /// Builds a response whose HTTP status reflects the service's health. `?format=text` returns only the status name.
-fn health_response<A: Api>(
-    server: &Server<A>,
+fn health_response(
+    context: &Context,
     params: &Params,
     code: u16,
     why: String,
@@ -394,7 +391,7 @@ fn health_response<A: Api>(
     let status = StatusCode::from_u16(code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let mut response = match params.get("format") {
         Some("text") => text(status, why.clone()),
-        _ => server.json(params, shown),
+        _ => context.json(params, shown),
     };
     response.status = status;
     response.set("X-Consul-Reason", Value::Text(why));
@@ -412,7 +409,7 @@ fn refuse_unknown(mut names: Vec<String>, ignored: &[&str]) -> Result<(), Error>
 }
 
 /// Reads the body, which must be JSON.
-async fn read_json<A: Api>(server: &Server<A>, request: &mut Request) -> Result<Json, Error> {
-    let body = request.json_body(server.settings()).await?;
+async fn read_json(context: &Context, request: &mut Request) -> Result<Json, Error> {
+    let body = request.json_body(context.settings()).await?;
     json::value(&body).map_err(json::undecodable)
 }

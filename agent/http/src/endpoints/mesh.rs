@@ -8,12 +8,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::catalog::{named, unexpected};
+use crate::Context;
 use crate::blocking::{FILTERED_BY_ACLS, check_scope, read};
 use crate::error::Error;
 use crate::json;
 use crate::request::Request;
 use crate::response::{self, Response};
-use crate::{Api, Server};
 use agent_state::entries::chain::ChainRequest;
 use agent_state::entries::gateways::GatewayService;
 use agent_state::{ANONYMOUS_SECRET, Answer, Command, Outcome, Query, VirtualIpCommand};
@@ -23,22 +23,19 @@ use agent_types::duration;
 const MANUAL_MAX: usize = 8;
 
 /// `GET /v1/connect/proxy-status`: each proxy and gateway, with the state of its xDS stream.
-pub(crate) async fn proxy_status<A: Api>(
-    server: &Server<A>,
-    request: &Request,
-) -> Result<Response, Error> {
-    check_scope(server.settings(), &request.params)?;
-    let list = server.api().proxy_status().await?;
-    let mut response = server.json(&request.params, &list.proxies);
-    if list.is_filtered && server.api().secret() != ANONYMOUS_SECRET {
+pub(crate) async fn proxy_status(context: &Context, request: &Request) -> Result<Response, Error> {
+    check_scope(context.settings(), &request.params)?;
+    let list = context.node().proxy_status().await?;
+    let mut response = context.json(&request.params, &list.proxies);
+    if list.is_filtered && context.node().secret() != ANONYMOUS_SECRET {
         response.set(FILTERED_BY_ACLS, response::Value::Static("true"));
     }
     Ok(response)
 }
 
 /// `/v1/discovery-chain/SERVICE`: the compiled discovery chain. The body of a `POST` may override settings.
-pub(crate) async fn discovery_chain<A: Api>(
-    server: &Server<A>,
+pub(crate) async fn discovery_chain(
+    context: &Context,
     mut request: Request,
     name: String,
 ) -> Result<Response, Error> {
@@ -46,25 +43,25 @@ pub(crate) async fn discovery_chain<A: Api>(
     let datacenter = request.params.non_empty("compile-dc").map(str::to_owned);
     let mut wanted = ChainRequest {
         service,
-        datacenter: datacenter.unwrap_or_else(|| server.datacenter().to_owned()),
+        datacenter: datacenter.unwrap_or_else(|| context.datacenter().to_owned()),
         ..ChainRequest::default()
     };
 
     if request.method == "POST" {
-        check_scope(server.settings(), &request.params)?;
-        let body = request.json_body(server.settings()).await?;
+        check_scope(context.settings(), &request.params)?;
+        let body = request.json_body(context.settings()).await?;
         overrides(&body, &mut wanted)?;
     }
 
     let params = &request.params;
-    let (answer, headers) = read(server, params, Query::Chain(Box::new(wanted))).await?;
+    let (answer, headers) = read(context, params, Query::Chain(Box::new(wanted))).await?;
     let Answer::Chain(compiled) = answer else {
         return Err(unexpected());
     };
     let text = compiled
         .map_err(|why| Error::internal(format!("failed to compile discovery chain: {why}")))?;
     let shown: Value = serde_json::from_str(&text).map_err(|_| unexpected())?;
-    Ok(headers.add_to(server.json(params, &shown)))
+    Ok(headers.add_to(context.json(params, &shown)))
 }
 
 #[derive(Deserialize, Default)]
@@ -108,19 +105,19 @@ fn overrides(body: &[u8], wanted: &mut ChainRequest) -> Result<(), Error> {
 }
 
 /// `GET /v1/catalog/gateway-services/GATEWAY`: the services that a gateway exposes.
-pub(crate) async fn gateway_services<A: Api>(
-    server: &Server<A>,
+pub(crate) async fn gateway_services(
+    context: &Context,
     request: &Request,
     name: String,
 ) -> Result<Response, Error> {
     let params = &request.params;
     let gateway = named(name, "Missing gateway name")?;
-    let (answer, headers) = read(server, params, Query::GatewayServices { gateway }).await?;
+    let (answer, headers) = read(context, params, Query::GatewayServices { gateway }).await?;
     let Answer::GatewayServices(found) = answer else {
         return Err(unexpected());
     };
     let shown: Vec<_> = found.iter().map(GatewayView::of).collect();
-    Ok(headers.add_to(server.json(params, &shown)))
+    Ok(headers.add_to(context.json(params, &shown)))
 }
 
 /// An entry of `/v1/catalog/gateway-services/`.
@@ -184,12 +181,12 @@ impl<'a> GatewayView<'a> {
 }
 
 /// `GET /v1/exported-services`: exported services with their consumers.
-pub(crate) async fn exported_services<A: Api>(
-    server: &Server<A>,
+pub(crate) async fn exported_services(
+    context: &Context,
     request: &Request,
 ) -> Result<Response, Error> {
     let params = &request.params;
-    let (answer, headers) = read(server, params, Query::ExportedServices).await?;
+    let (answer, headers) = read(context, params, Query::ExportedServices).await?;
     let Answer::ExportedServices(found) = answer else {
         return Err(unexpected());
     };
@@ -197,7 +194,7 @@ pub(crate) async fn exported_services<A: Api>(
         .iter()
         .map(|(service, peers)| json!({"Service": service, "Consumers": {"Peers": peers}}))
         .collect();
-    Ok(headers.add_to(server.json(params, &shown)))
+    Ok(headers.add_to(context.json(params, &shown)))
 }
 
 #[derive(Deserialize, Default)]
@@ -208,12 +205,12 @@ struct Assignment {
 }
 
 /// `PUT /v1/internal/service-virtual-ip`: assigns manual virtual IPs to a service.
-pub(crate) async fn assign_virtual_ips<A: Api>(
-    server: &Server<A>,
+pub(crate) async fn assign_virtual_ips(
+    context: &Context,
     mut request: Request,
 ) -> Result<Response, Error> {
-    check_scope(server.settings(), &request.params)?;
-    let body = request.json_body(server.settings()).await?;
+    check_scope(context.settings(), &request.params)?;
+    let body = request.json_body(context.settings()).await?;
     let assignment = json::decode_strict(&body, &[])?;
     let Assignment {
         service,
@@ -244,7 +241,8 @@ pub(crate) async fn assign_virtual_ips<A: Api>(
         service,
         addresses: seen,
     };
-    let Outcome::Virtual { found, taken_from } = server.apply(Command::Virtual(step)).await? else {
+    let Outcome::Virtual { found, taken_from } = context.apply(Command::Virtual(step)).await?
+    else {
         return Err(unexpected());
     };
     let from: Vec<_> = taken_from
@@ -252,5 +250,5 @@ pub(crate) async fn assign_virtual_ips<A: Api>(
         .map(|service| json!({"ServiceName": {"Name": service}, "Peer": ""}))
         .collect();
     let shown = json!({"Found": found, "UnassignedFrom": from});
-    Ok(server.json(&request.params, &shown))
+    Ok(context.json(&request.params, &shown))
 }

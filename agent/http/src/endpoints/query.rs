@@ -9,6 +9,7 @@ use serde_json::Value;
 use uuid::Uuid;
 
 use super::catalog::unexpected;
+use crate::Context;
 use crate::blocking::{
     BodyMeta, Headers, Read, check_scope, effective, read, read_now, translated,
 };
@@ -17,7 +18,6 @@ use crate::json;
 use crate::near_sort::CALLER;
 use crate::request::{Params, Request};
 use crate::response::{Response, empty};
-use crate::{Api, Server};
 use agent_acl::{Access, HIDDEN_SECRET, Resource};
 use agent_node as node;
 use agent_node::prepared::{self, Authority};
@@ -30,24 +30,21 @@ use agent_state::{
 use agent_types::name::check_trimmed;
 
 /// `/v1/query`: lists prepared queries, or creates one.
-pub(crate) async fn all<A: Api>(
-    server: &Server<A>,
-    mut request: Request,
-) -> Result<Response, Error> {
+pub(crate) async fn all(context: &Context, mut request: Request) -> Result<Response, Error> {
     if request.method != "POST" {
-        let (answer, headers) = read(server, &request.params, Query::PreparedQueries).await?;
+        let (answer, headers) = read(context, &request.params, Query::PreparedQueries).await?;
         let Answer::PreparedQueries(queries) = answer else {
             return Err(unexpected());
         };
         let shown: Vec<_> = queries.iter().map(|query| with_nulls(&**query)).collect();
-        return Ok(headers.add_to(server.json(&request.params, &shown)));
+        return Ok(headers.add_to(context.json(&request.params, &shown)));
     }
 
     let id = match request.params.non_empty("id") {
-        Some(text) => unused_id(server, text).await?,
-        None => server.random().uuid(),
+        Some(text) => unused_id(context, text).await?,
+        None => context.random().uuid(),
     };
-    let query = decode(server, &mut request, id).await?;
+    let query = decode(context, &mut request, id).await?;
     if query.token == HIDDEN_SECRET {
         return Err(hidden_token());
     }
@@ -57,22 +54,22 @@ pub(crate) async fn all<A: Api>(
         id: Uuid,
     }
     let created = Created { id: query.id };
-    apply(server, PreparedQueryCommand::Create(Box::new(query))).await?;
-    Ok(server.json(&request.params, &created))
+    apply(context, PreparedQueryCommand::Create(Box::new(query))).await?;
+    Ok(context.json(&request.params, &created))
 }
 
 /// Validates `?id=`, which `agent migrate` uses to preserve the IDs that applications use. It requires `acl:write`, because an ID
 /// can shadow a query name and is the only secret that protects an unnamed query.
-async fn unused_id<A: Api>(server: &Server<A>, text: &str) -> Result<Uuid, Error> {
+async fn unused_id(context: &Context, text: &str) -> Result<Uuid, Error> {
     let id = Uuid::try_parse(text)
         .map_err(|_| Error::bad_request(format!("Invalid id {text:?}: not a UUID")))?;
-    let checked = server.with_current_permissions().await?;
+    let checked = context.with_current_permissions().await?;
     checked.authorize(Resource::Acl, "", Access::Write)?;
     let query = Query::PreparedQuery {
         id_or_name: id.to_string(),
     };
-    match server
-        .api()
+    match context
+        .node()
         .read(query, node::ReadOptions::default())
         .await?
         .answer
@@ -85,17 +82,17 @@ async fn unused_id<A: Api>(server: &Server<A>, text: &str) -> Result<Uuid, Error
 }
 
 /// `/v1/query/ID`: reads, replaces, deletes, executes or explains a prepared query.
-pub(crate) async fn one<A: Api>(
-    server: &Server<A>,
+pub(crate) async fn one(
+    context: &Context,
     mut request: Request,
     rest: String,
 ) -> Result<Response, Error> {
-    check_scope(server.settings(), &request.params)?;
+    check_scope(context.settings(), &request.params)?;
     for (suffix, is_execute) in [("/execute", true), ("/explain", false)] {
         if let Some(name) = rest.strip_suffix(suffix) {
             return match (request.method.as_str(), is_execute) {
-                ("GET", true) => execute(server, &request, name).await,
-                ("GET", false) => explain(server, &request, name).await,
+                ("GET", true) => execute(context, &request, name).await,
+                ("GET", false) => explain(context, &request, name).await,
                 (method, _) => Ok(crate::error::wrong_method(method, &["GET"])),
             };
         }
@@ -108,36 +105,36 @@ pub(crate) async fn one<A: Api>(
     })?;
     match request.method.as_str() {
         "PUT" => {
-            let query = decode(server, &mut request, id).await?;
+            let query = decode(context, &mut request, id).await?;
             // With ACLs enabled, the leader replaces a redacted token with the stored one.
-            if query.token == HIDDEN_SECRET && !server.has_acls() {
+            if query.token == HIDDEN_SECRET && !context.has_acls() {
                 return Err(hidden_token());
             }
-            apply(server, PreparedQueryCommand::Update(Box::new(query))).await?;
+            apply(context, PreparedQueryCommand::Update(Box::new(query))).await?;
             Ok(empty(StatusCode::OK))
         }
         "DELETE" => {
-            apply(server, PreparedQueryCommand::Delete(id)).await?;
+            apply(context, PreparedQueryCommand::Delete(id)).await?;
             Ok(empty(StatusCode::OK))
         }
         _ => {
-            let found = listed(server, &request, id).await?;
+            let found = listed(context, &request, id).await?;
             let (found, headers) = match found {
                 (Some(found), headers) => (found, headers),
-                (None, headers) => (unlisted(server, &request, id).await?, headers.unfiltered()),
+                (None, headers) => (unlisted(context, &request, id).await?, headers.unfiltered()),
             };
-            Ok(headers.add_to(server.json(&request.params, &[with_nulls(&*found)])))
+            Ok(headers.add_to(context.json(&request.params, &[with_nulls(&*found)])))
         }
     }
 }
 
 /// The query with this id, if the token may list it.
-async fn listed<A: Api>(
-    server: &Server<A>,
+async fn listed(
+    context: &Context,
     request: &Request,
     id: Uuid,
 ) -> Result<(Option<Arc<PreparedQuery>>, Headers), Error> {
-    let (answer, headers) = read(server, &request.params, Query::PreparedQueries).await?;
+    let (answer, headers) = read(context, &request.params, Query::PreparedQueries).await?;
     let Answer::PreparedQueries(queries) = answer else {
         return Err(unexpected());
     };
@@ -147,15 +144,15 @@ async fn listed<A: Api>(
 
 /// Returns the query with this ID if it is unnamed. ACL rules do not cover unnamed queries, so knowing the ID is enough to read
 /// one.
-async fn unlisted<A: Api>(
-    server: &Server<A>,
+async fn unlisted(
+    context: &Context,
     request: &Request,
     id: Uuid,
 ) -> Result<Arc<PreparedQuery>, Error> {
     let query = Query::PreparedQuery {
         id_or_name: id.to_string(),
     };
-    let Answer::PreparedQuery(found) = read_now(server, &request.params, query).await? else {
+    let Answer::PreparedQuery(found) = read_now(context, &request.params, query).await? else {
         return Err(unexpected());
     };
     // Compare the ID to exclude a catch-all template, which matches any name.
@@ -181,8 +178,8 @@ fn hidden_token() -> Error {
     ))
 }
 
-async fn apply<A: Api>(server: &Server<A>, step: PreparedQueryCommand) -> Result<(), Error> {
-    match server.propose(Command::Prepared(step)).await? {
+async fn apply(context: &Context, step: PreparedQueryCommand) -> Result<(), Error> {
+    match context.propose(Command::Prepared(step)).await? {
         Outcome::Error {
             code: Refusal::MissingQuery,
             ..
@@ -214,11 +211,7 @@ struct Explained {
     meta: BodyMeta,
 }
 
-async fn execute<A: Api>(
-    server: &Server<A>,
-    request: &Request,
-    name: &str,
-) -> Result<Response, Error> {
+async fn execute(context: &Context, request: &Request, name: &str) -> Result<Response, Error> {
     let params = &request.params;
     let limit = match params.non_empty("limit") {
         None => usize::MAX,
@@ -227,7 +220,7 @@ async fn execute<A: Api>(
             .map_err(|_| Error::bad_request(format!("Bad limit {text:?}")))?,
     };
 
-    let mut reader = RequestReader::new(server, params);
+    let mut reader = RequestReader::new(context, params);
     let mut executed = match prepared::execute(&mut reader, name, params.is_set("connect")).await? {
         prepared::Outcome::Executed(executed) => *executed,
         prepared::Outcome::NoSuchQuery => return Err(not_found()),
@@ -237,13 +230,13 @@ async fn execute<A: Api>(
     }
 
     let (headers, meta) = reader.last.take().ok_or_else(unexpected)?;
-    shuffle(server, &mut executed.instances);
+    shuffle(context, &mut executed.instances);
     let near = params
         .non_empty("near")
         .unwrap_or(&executed.query.service.near);
-    let origin = prepared::near::origin(near, &server.settings().node_name, params.get(CALLER));
+    let origin = prepared::near::origin(near, &context.settings().node_name, params.get(CALLER));
     // Coordinates of different datacenters cannot be compared.
-    if !server.is_remote_datacenter() {
+    if !context.is_remote_datacenter() {
         executed.sort(&mut reader, origin).await?;
     }
 
@@ -254,44 +247,44 @@ async fn execute<A: Api>(
         service: &query.service.service,
         nodes: found.iter().map(HealthView::of).collect(),
         dns: &query.dns,
-        datacenter: (executed.failed_over_to.as_deref()).unwrap_or(server.datacenter()),
+        datacenter: (executed.failed_over_to.as_deref()).unwrap_or(context.datacenter()),
         failovers: executed.failovers,
         meta,
     };
-    Ok(headers.add_to(server.json(params, &executed)))
+    Ok(headers.add_to(context.json(params, &executed)))
 }
 
 /// Performs the reads of a prepared query according to the request's parameters.
-struct RequestReader<'a, A> {
-    server: &'a Server<A>,
+struct RequestReader<'a> {
+    context: &'a Context,
     params: &'a Params,
     /// The headers of the last reply, and the metadata that the response body repeats.
     last: Option<(Headers, BodyMeta)>,
 }
 
-impl<'a, A> RequestReader<'a, A> {
-    fn new(server: &'a Server<A>, params: &'a Params) -> Self {
+impl<'a> RequestReader<'a> {
+    fn new(context: &'a Context, params: &'a Params) -> Self {
         Self {
-            server,
+            context,
             params,
             last: None,
         }
     }
 }
 
-impl<A: Api> prepared::Reader for RequestReader<'_, A> {
+impl prepared::Reader for RequestReader<'_> {
     type Error = Error;
 
     fn datacenter(&self) -> &str {
-        self.server.datacenter()
+        self.context.datacenter()
     }
 
     fn translates_addresses(&self) -> bool {
-        self.server.settings().translate_wan_addrs
+        self.context.settings().translate_wan_addrs
     }
 
     async fn datacenters(&self) -> Result<Vec<String>, Error> {
-        let all = self.server.api().datacenters().await?;
+        let all = self.context.node().datacenters().await?;
         Ok(all.into_iter().map(|datacenter| datacenter.name).collect())
     }
 
@@ -301,46 +294,42 @@ impl<A: Api> prepared::Reader for RequestReader<'_, A> {
         failover: Option<&str>,
         query: Query,
     ) -> Result<Reply, Error> {
-        let own = with_authority(self.server, authority);
-        let server = own.as_ref().unwrap_or(self.server);
-        let remote = failover.map(|datacenter| server.for_datacenter(datacenter));
-        let server = remote.as_ref().unwrap_or(server);
-        let read = Read::for_prepared_query(server, self.params)?;
-        let found = read.find(server, &query).await?;
-        let headers = read.headers(server, &found, found.index(&query));
+        let own = with_authority(self.context, authority);
+        let context = own.as_ref().unwrap_or(self.context);
+        let remote = failover.map(|datacenter| context.for_datacenter(datacenter));
+        let context = remote.as_ref().unwrap_or(context);
+        let read = Read::for_prepared_query(context, self.params)?;
+        let found = read.find(context, &query).await?;
+        let headers = read.headers(context, &found, found.index(&query));
         let mut reply = found.reply(&query).await;
-        let meta = BodyMeta::of(self.server, &reply, effective(read.consistency()));
-        self.last = Some((headers.filtered(self.server, reply.filtered), meta));
-        reply.answer = translated(server, reply.answer);
+        let meta = BodyMeta::of(self.context, &reply, effective(read.consistency()));
+        self.last = Some((headers.filtered(self.context, reply.filtered), meta));
+        reply.answer = translated(context, reply.answer);
         Ok(reply)
     }
 }
 
 /// Returns a handle with the permissions of `authority`, or `None` to use the request's own.
-fn with_authority<A: Api>(server: &Server<A>, authority: Authority<'_>) -> Option<Server<A>> {
+fn with_authority(context: &Context, authority: Authority<'_>) -> Option<Context> {
     match authority {
         Authority::Caller => None,
-        Authority::Agent(grant) => Some(server.as_agent(grant)),
-        Authority::Token(secret) => Some(server.with_token(secret)),
+        Authority::Agent(grant) => Some(context.as_agent(grant)),
+        Authority::Token(secret) => Some(context.with_token(secret)),
     }
 }
 
-fn shuffle<A: Api>(server: &Server<A>, entries: &mut [ServiceHealth]) {
+fn shuffle(context: &Context, entries: &mut [ServiceHealth]) {
     for at in (1..entries.len()).rev() {
-        entries.swap(at, server.random().below(at as u64 + 1) as usize);
+        entries.swap(at, context.random().below(at as u64 + 1) as usize);
     }
 }
 
-async fn explain<A: Api>(
-    server: &Server<A>,
-    request: &Request,
-    name: &str,
-) -> Result<Response, Error> {
-    let mut reader = RequestReader::new(server, &request.params);
+async fn explain(context: &Context, request: &Request, name: &str) -> Result<Response, Error> {
+    let mut reader = RequestReader::new(context, &request.params);
     let query = prepared::definition(&mut reader, Authority::Caller, name).await?;
     let (query, (headers, meta)) = query.zip(reader.last).ok_or_else(not_found)?;
     // The list is ACL-filtered, so it shows whether the token may read this query.
-    let listed = read_now(server, &request.params, Query::PreparedQueries).await?;
+    let listed = read_now(context, &request.params, Query::PreparedQueries).await?;
     let Answer::PreparedQueries(listed) = listed else {
         return Err(unexpected());
     };
@@ -349,16 +338,16 @@ async fn explain<A: Api>(
     }
     let query = with_nulls(query);
     let explained = Explained { query, meta };
-    Ok(headers.add_to(server.json(&request.params, &explained)))
+    Ok(headers.add_to(context.json(&request.params, &explained)))
 }
 
-async fn decode<A: Api>(
-    server: &Server<A>,
+async fn decode(
+    context: &Context,
     request: &mut Request,
     id: Uuid,
 ) -> Result<PreparedQuery, Error> {
-    check_scope(server.settings(), &request.params)?;
-    let body = request.json_body(server.settings()).await?;
+    check_scope(context.settings(), &request.params)?;
+    let body = request.json_body(context.settings()).await?;
     let body = json::decode_strict::<Body>(&body, &["id"])?;
     let failover = &body.service.failover;
     if !failover.targets.is_empty() && (failover.nearestn > 0 || !failover.datacenters.is_empty()) {

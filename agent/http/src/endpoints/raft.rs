@@ -3,11 +3,11 @@
 use serde::Serialize;
 use uuid::Uuid;
 
+use crate::Context;
 use crate::blocking::check_scope;
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::{Response, empty};
-use crate::{Api, Server};
 use agent_client::{ComparedServer, FileResult, StateComparison, StateResult};
 use agent_node::{PeerRef, RaftServer};
 use agent_rpc::FileState;
@@ -35,15 +35,12 @@ struct Entry {
 }
 
 /// `GET /v1/operator/raft/configuration`.
-pub(crate) async fn configuration<A: Api>(
-    server: &Server<A>,
-    request: &Request,
-) -> Result<Response, Error> {
-    check_scope(server.settings(), &request.params)?;
+pub(crate) async fn configuration(context: &Context, request: &Request) -> Result<Response, Error> {
+    check_scope(context.settings(), &request.params)?;
     let stale = request.params.has("stale");
-    let (servers, index) = server.api().raft_configuration(stale).await?;
+    let (servers, index) = context.node().route().raft_configuration(stale).await?;
     let servers = servers.into_iter().map(entry).collect();
-    Ok(server.json(&request.params, &Configuration { servers, index }))
+    Ok(context.json(&request.params, &Configuration { servers, index }))
 }
 
 fn entry(server: RaftServer) -> Entry {
@@ -71,11 +68,8 @@ fn entry(server: RaftServer) -> Entry {
 }
 
 /// `DELETE /v1/operator/raft/peer`: removes a server from the Raft configuration.
-pub(crate) async fn remove_peer<A: Api>(
-    server: &Server<A>,
-    request: &Request,
-) -> Result<Response, Error> {
-    check_scope(server.settings(), &request.params)?;
+pub(crate) async fn remove_peer(context: &Context, request: &Request) -> Result<Response, Error> {
+    check_scope(context.settings(), &request.params)?;
     let peer = match (
         request.params.non_empty("id"),
         request.params.non_empty("address"),
@@ -93,16 +87,16 @@ pub(crate) async fn remove_peer<A: Api>(
             ));
         }
     };
-    server.api().remove_peer(peer).await?;
+    context.node().remove_peer(peer).await?;
     Ok(empty(StatusCode::OK))
 }
 
 /// `/v1/operator/raft/transfer-leader`: transfers the leadership to another server.
-pub(crate) async fn transfer_leader<A: Api>(
-    server: &Server<A>,
+pub(crate) async fn transfer_leader(
+    context: &Context,
     request: &Request,
 ) -> Result<Response, Error> {
-    check_scope(server.settings(), &request.params)?;
+    check_scope(context.settings(), &request.params)?;
     let id = match request.params.non_empty("id") {
         None => None,
         Some(text) => Some(
@@ -110,25 +104,22 @@ pub(crate) async fn transfer_leader<A: Api>(
                 .map_err(|_| Error::bad_request(format!("Invalid server id {text:?}")))?,
         ),
     };
-    server.api().transfer_leader(id).await?;
+    context.node().transfer_leader(id).await?;
     #[derive(Serialize)]
     #[serde(rename_all = "PascalCase")]
     struct Transferred {
         success: bool,
     }
-    Ok(server.json(&request.params, &Transferred { success: true }))
+    Ok(context.json(&request.params, &Transferred { success: true }))
 }
 
 /// `PUT /v1/operator/raft/verify`: compares the state of all servers, and has them verify their files.
-pub(crate) async fn verify<A: Api>(
-    server: &Server<A>,
-    request: &Request,
-) -> Result<Response, Error> {
-    check_scope(server.settings(), &request.params)?;
-    let report = server.api().verify_state().await?;
+pub(crate) async fn verify(context: &Context, request: &Request) -> Result<Response, Error> {
+    check_scope(context.settings(), &request.params)?;
+    let report = context.node().verify_state().await?;
 
     // Do not fail on an error here, for example from an older leader: the state comparison is useful on its own.
-    let files = server.api().verify_files().await;
+    let files = context.node().verify_files().await;
     let with_files = |state: ServerState| {
         let files = match &files {
             Ok(files) => files.get(&state.raft_id).cloned(),
@@ -152,7 +143,7 @@ pub(crate) async fn verify<A: Api>(
         mismatch: servers.iter().any(differs),
         servers,
     };
-    Ok(server.json(&request.params, &comparison))
+    Ok(context.json(&request.params, &comparison))
 }
 
 fn compared(server: ServerState, files: FileState) -> ComparedServer {

@@ -13,7 +13,7 @@ use crate::error::Error;
 use crate::json;
 use crate::request::Request;
 use crate::response::Response;
-use crate::{Api, Server, Settings};
+use crate::{Context, Settings};
 use agent_state::{Answer, Behavior, Command, Outcome, Query, SERF_HEALTH, ServiceCheck, Session};
 use agent_types::duration;
 
@@ -41,11 +41,8 @@ pub(crate) fn parse_id(text: &str) -> Option<Uuid> {
 }
 
 /// `PUT /v1/session/create`.
-pub(crate) async fn create<A: Api>(
-    server: &Server<A>,
-    mut request: Request,
-) -> Result<Response, Error> {
-    let settings = server.settings();
+pub(crate) async fn create(context: &Context, mut request: Request) -> Result<Response, Error> {
+    let settings = context.settings();
     check_scope(settings, &request.params)?;
     let body = request.json_body(settings).await?;
     let body: Creation = if body.is_empty() {
@@ -54,16 +51,16 @@ pub(crate) async fn create<A: Api>(
         json::decode_strict(&body, IGNORED_FIELDS)?
     };
 
-    if !body.datacenter.is_empty() && !body.datacenter.eq_ignore_ascii_case(server.datacenter()) {
+    if !body.datacenter.is_empty() && !body.datacenter.eq_ignore_ascii_case(context.datacenter()) {
         return Err(Error::bad_request(format!(
             "The field Datacenter does not select a datacenter: send the request with ?dc={}",
             body.datacenter
         )));
     }
 
-    let session = body.into_session(settings, server.random().uuid())?;
+    let session = body.into_session(settings, context.random().uuid())?;
     let session = Command::SessionCreate(Box::new(session));
-    let id = match server.propose(session).await? {
+    let id = match context.propose(session).await? {
         Outcome::SessionId(id) => id,
         Outcome::Error { text, .. } => {
             return Err(Error::internal(format!("apply failed: {text}")));
@@ -77,80 +74,76 @@ pub(crate) async fn create<A: Api>(
         id: Uuid,
     }
 
-    Ok(server.json(&request.params, &Created { id }))
+    Ok(context.json(&request.params, &Created { id }))
 }
 
 /// `PUT /v1/session/destroy/ID`.
-pub(crate) async fn destroy<A: Api>(
-    server: &Server<A>,
+pub(crate) async fn destroy(
+    context: &Context,
     request: &Request,
     id: String,
 ) -> Result<Response, Error> {
-    check_scope(server.settings(), &request.params)?;
+    check_scope(context.settings(), &request.params)?;
     // Treat a malformed ID like an unknown session: the request succeeds.
     if let Some(id) = parse_id(&named(id, "Missing session")?) {
-        server.apply(Command::SessionDestroy { id }).await?;
+        context.apply(Command::SessionDestroy { id }).await?;
     }
-    Ok(server.json(&request.params, &true))
+    Ok(context.json(&request.params, &true))
 }
 
 /// `PUT /v1/session/renew/ID`: restarts the session's TTL.
-pub(crate) async fn renew<A: Api>(
-    server: &Server<A>,
+pub(crate) async fn renew(
+    context: &Context,
     request: &Request,
     id: String,
 ) -> Result<Response, Error> {
     let text = named(id, "Missing session")?;
     let unknown = || Error::not_found(format!("Session id '{text}' not found"));
-    check_scope(server.settings(), &request.params)?;
+    check_scope(context.settings(), &request.params)?;
     let id = parse_id(&text).ok_or_else(unknown)?;
     let started = Instant::now();
-    let session = server.api().renew_session(id).await?;
+    let session = context.node().renew_session(id).await?;
     let took = started.elapsed().as_secs_f64() * 1000.0;
-    server.metrics().sample("session.renew", &[], took);
+    context.metrics().sample("session.renew", &[], took);
     let session = session.ok_or_else(unknown)?;
-    Ok(server.json(&request.params, &[session]))
+    Ok(context.json(&request.params, &[session]))
 }
 
 /// `GET /v1/session/info/ID`: a list with the session, or an empty list.
-pub(crate) async fn info<A: Api>(
-    server: &Server<A>,
+pub(crate) async fn info(
+    context: &Context,
     request: &Request,
     id: String,
 ) -> Result<Response, Error> {
     let text = named(id, "Missing session")?;
     // A malformed ID becomes the nil UUID, which no session has, so it gets the same headers as an unknown session.
     let id = parse_id(&text).unwrap_or_default();
-    list_of(server, request, Query::Session { id }).await
+    list_of(context, request, Query::Session { id }).await
 }
 
 /// `GET /v1/session/list`.
-pub(crate) async fn list<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
-    list_of(server, request, Query::Sessions).await
+pub(crate) async fn list(context: &Context, request: &Request) -> Result<Response, Error> {
+    list_of(context, request, Query::Sessions).await
 }
 
 /// `GET /v1/session/node/NAME`: the sessions of a node.
-pub(crate) async fn list_of_node<A: Api>(
-    server: &Server<A>,
+pub(crate) async fn list_of_node(
+    context: &Context,
     request: &Request,
     name: String,
 ) -> Result<Response, Error> {
     let node = named(name, "Missing node name")?;
-    list_of(server, request, Query::NodeSessions { node }).await
+    list_of(context, request, Query::NodeSessions { node }).await
 }
 
-async fn list_of<A: Api>(
-    server: &Server<A>,
-    request: &Request,
-    query: Query,
-) -> Result<Response, Error> {
-    let (answer, headers) = read(server, &request.params, query).await?;
+async fn list_of(context: &Context, request: &Request, query: Query) -> Result<Response, Error> {
+    let (answer, headers) = read(context, &request.params, query).await?;
     let sessions = match answer {
         Answer::Sessions(sessions) => sessions,
         Answer::Session(session) => session.into_iter().collect(),
         _ => return Err(unexpected()),
     };
-    Ok(headers.add_to(server.json(&request.params, &sessions)))
+    Ok(headers.add_to(context.json(&request.params, &sessions)))
 }
 
 #[derive(Deserialize, Default)]

@@ -9,11 +9,11 @@ use futures::StreamExt as _;
 use hyper::StatusCode;
 use tokio::time::timeout;
 
+use crate::Context;
 use crate::blocking::{check_scope, reply_now, set_leader_headers};
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::{Body, Response, Value, empty};
-use crate::{Api, Server};
 use agent_client::archive;
 use agent_consul_snapshot::{unwrap_own, wrap};
 use agent_data_dir::consul_snapshot::{self, RestoreReport};
@@ -68,19 +68,16 @@ struct Checked {
 }
 
 /// `/v1/snapshot`: saves or restores a snapshot.
-pub(crate) async fn handle<A: Api>(
-    server: &Server<A>,
-    request: Request,
-) -> Result<Response, Error> {
-    check_scope(server.settings(), &request.params)?;
+pub(crate) async fn handle(context: &Context, request: Request) -> Result<Response, Error> {
+    check_scope(context.settings(), &request.params)?;
     match request.method.as_str() {
-        "PUT" if request.params.has("index-above") => raise_indexes(server, &request).await,
-        "PUT" => restore(server, request).await,
-        _ => save(server, &request).await,
+        "PUT" if request.params.has("index-above") => raise_indexes(context, &request).await,
+        "PUT" => restore(context, request).await,
+        _ => save(context, &request).await,
     }
 }
 
-async fn save<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
+async fn save(context: &Context, request: &Request) -> Result<Response, Error> {
     let is_wrapped = match request.params.non_empty("format") {
         None | Some("plain") => false,
         Some("consul") => true,
@@ -90,10 +87,14 @@ async fn save<A: Api>(server: &Server<A>, request: &Request) -> Result<Response,
         }
     };
 
-    let leader = leader_contact(server, request).await?;
-    let saved = server.api().save(request.params.has("stale")).await?;
+    let leader = leader_contact(context, request).await?;
+    let saved = context
+        .node()
+        .route()
+        .save(request.params.has("stale"))
+        .await?;
     let index = saved.about.index.max(1);
-    let pieces = run_blocking(server.wants_threads(), move || {
+    let pieces = run_blocking(context.wants_threads(), move || {
         let pieces = archive::write(&saved.about, saved.pieces);
         if is_wrapped {
             wrap(&saved.about, &pieces).map(|whole| vec![whole.into()])
@@ -113,8 +114,8 @@ async fn save<A: Api>(server: &Server<A>, request: &Request) -> Result<Response,
 }
 
 /// Returns a reply that supplies the values for the leader headers.
-async fn leader_contact<A: Api>(server: &Server<A>, request: &Request) -> Result<Reply, Error> {
-    let asked = reply_now(server, &request.params, Query::Noop);
+async fn leader_contact(context: &Context, request: &Request) -> Result<Reply, Error> {
+    let asked = reply_now(context, &request.params, Query::Noop);
     if !request.params.has("stale") {
         return Ok(asked.await?.0);
     }
@@ -134,32 +135,32 @@ async fn leader_contact<A: Api>(server: &Server<A>, request: &Request) -> Result
 
 /// Returns the highest index that clients of this cluster can have seen. [`Query::Noop`] is not used, because its index lacks the
 /// offset that earlier restores added.
-async fn state_index<A: Api>(server: &Server<A>, request: &Request) -> Result<u64, Error> {
-    let (reply, _) = reply_now(server, &request.params, Query::Txn(Vec::new())).await?;
+async fn state_index(context: &Context, request: &Request) -> Result<u64, Error> {
+    let (reply, _) = reply_now(context, &request.params, Query::Txn(Vec::new())).await?;
     Ok(reply.index)
 }
 
 /// Raises this cluster's indexes far above those of another cluster whose clients are about to move here. Nothing is restored.
-async fn raise_indexes<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
+async fn raise_indexes(context: &Context, request: &Request) -> Result<Response, Error> {
     let other = request
         .params
         .non_empty("index-above")
         .and_then(|text| text.parse().ok());
     let other =
         other.ok_or_else(|| Error::bad_request("Invalid index-above: expected an index"))?;
-    let own = state_index(server, request).await?;
+    let own = state_index(context, request).await?;
     if let Some(above) = floor_above_running(other, own) {
         if other > INDEX_ABOVE_MAX {
             return Err(Error::bad_request(format!(
                 "Invalid index-above: {other} is more than {INDEX_ABOVE_MAX}, and indexes never go down again: use the X-Consul-Index of the other cluster"
             )));
         }
-        if !server.api().servers_support(Feature::IndexOffset.tag()) {
+        if !context.node().servers_support(Feature::IndexOffset.tag()) {
             return Err(Error::bad_request(
                 "a server runs a release before 0.4.0: upgrade it first",
             ));
         }
-        server
+        context
             .apply(Command::Restore(RestoreCommand::RaiseIndexes { above }))
             .await?;
     }
@@ -168,9 +169,9 @@ async fn raise_indexes<A: Api>(server: &Server<A>, request: &Request) -> Result<
 
 /// Restores a snapshot in this project's format or Consul's. The whole archive is validated first, so that an invalid one never
 /// reaches the Raft log.
-async fn restore<A: Api>(server: &Server<A>, mut request: Request) -> Result<Response, Error> {
+async fn restore(context: &Context, mut request: Request) -> Result<Response, Error> {
     // Read the index first, so that an unknown datacenter is reported before a large archive is received or validated.
-    let index = state_index(server, &request).await?;
+    let index = state_index(context, &request).await?;
     let bytes_max = current_snapshot_bytes_max();
     let body = request.body_within(bytes_max, None, ARRIVAL_TIME_MAX);
     let body = body.await.map_err(|error| match error.status {
@@ -182,9 +183,9 @@ async fn restore<A: Api>(server: &Server<A>, mut request: Request) -> Result<Res
     })?;
 
     let token = request.token.0.clone();
-    let acl = server.settings().acl;
-    let initial_token = server.api().initial_token();
-    let checked = run_blocking(server.wants_threads(), move || {
+    let acl = context.settings().acl;
+    let initial_token = context.node().initial_token();
+    let checked = run_blocking(context.wants_threads(), move || {
         check(&body, bytes_max, &token, acl, initial_token)
     });
     let checked = checked
@@ -200,31 +201,31 @@ async fn restore<A: Api>(server: &Server<A>, mut request: Request) -> Result<Res
     // An older server would reject the restore entry that the others apply, and its state would diverge.
     if let Some(tag) = features
         .iter()
-        .find(|tag| !server.api().servers_support(tag))
+        .find(|tag| !context.node().servers_support(tag))
     {
         return Err(Error::internal(format!(
             "a server in this cluster runs a version that cannot read this snapshot ({tag}): upgrade it first"
         )));
     }
 
-    let (cluster, _) = reply_now(server, &request.params, Query::ClusterId).await?;
+    let (cluster, _) = reply_now(context, &request.params, Query::ClusterId).await?;
     let own = Position {
         cluster: match cluster.answer {
             Answer::ClusterId(id) => id,
             _ => None,
         },
         index,
-        unix_ms: server.unix_ms(),
+        unix_ms: context.unix_ms(),
     };
 
-    let id = server.random().uuid();
+    let id = context.random().uuid();
     let crc32c = crc32c::crc32c(&state);
     let mut parts = 0;
     for start in (0..state.len()).step_by(RESTORE_PART_BYTES) {
         let bytes = state.slice(start..state.len().min(start + RESTORE_PART_BYTES));
         let number = parts;
         let part = RestoreCommand::Part { id, number, bytes };
-        server.apply(Command::Restore(part)).await?;
+        context.apply(Command::Restore(part)).await?;
         parts += 1;
     }
 
@@ -232,9 +233,9 @@ async fn restore<A: Api>(server: &Server<A>, mut request: Request) -> Result<Res
     let bytes = state.len();
     drop(state);
     match index_floor(&position, &own) {
-        Some(above) if server.api().servers_support(Feature::IndexOffset.tag()) => {
+        Some(above) if context.node().servers_support(Feature::IndexOffset.tag()) => {
             let raise = RestoreCommand::RaiseIndexes { above };
-            server.apply(Command::Restore(raise)).await?;
+            context.apply(Command::Restore(raise)).await?;
         }
         Some(_) => tracing::warn!(
             target: "http",
@@ -244,7 +245,7 @@ async fn restore<A: Api>(server: &Server<A>, mut request: Request) -> Result<Res
     }
 
     let commit = RestoreCommand::Commit { id, parts, crc32c };
-    server.apply(Command::Restore(commit)).await?;
+    context.apply(Command::Restore(commit)).await?;
     tracing::info!(target: "http", bytes, "Restored a snapshot");
 
     let Some(report) = report else {
@@ -253,7 +254,7 @@ async fn restore<A: Api>(server: &Server<A>, mut request: Request) -> Result<Res
     for item in &report.left_out {
         tracing::warn!(target: "http", %item, "Not restored from the Consul snapshot");
     }
-    Ok(server.json(&request.params, &report))
+    Ok(context.json(&request.params, &report))
 }
 
 /// Decodes and validates an archive, converting it if it is a Consul snapshot.

@@ -4,12 +4,12 @@ use hyper::StatusCode;
 use serde::{Deserialize, Serialize};
 
 use super::unsupported;
+use crate::Context;
 use crate::blocking::check_scope;
 use crate::error::Error;
 use crate::json;
 use crate::request::Request;
 use crate::response::{Response, empty};
-use crate::{Api, Server};
 use agent_acl::{Access, Permissions, Resource};
 use agent_node::TokenUse;
 
@@ -17,8 +17,8 @@ use agent_node::TokenUse;
 const AUTHORIZATIONS_MAX: usize = 64;
 
 /// `PUT /v1/agent/token/NAME`: replaces one of the agent's own tokens.
-pub(crate) async fn set_agent_token<A: Api>(
-    server: &Server<A>,
+pub(crate) async fn set_agent_token(
+    context: &Context,
     mut request: Request,
     name: String,
 ) -> Result<Response, Error> {
@@ -27,25 +27,29 @@ pub(crate) async fn set_agent_token<A: Api>(
     struct Body {
         token: String,
     }
-    if !server.settings().acl {
+    if !context.settings().acl {
         return Err(unsupported::acl_disabled());
     }
-    check_scope(server.settings(), &request.params)?;
+    check_scope(context.settings(), &request.params)?;
 
     let of = TokenUse::parse(&name);
     let of = of.ok_or_else(|| Error::not_found(format!("Token {name:?} is unknown")))?;
     if of == TokenUse::AgentRecovery {
         // The recovery token can read all nodes, so setting it must be authorized by the servers' policy.
-        let checked = server.with_current_permissions().await?;
-        checked.authorize(Resource::Agent, &server.settings().node_name, Access::Write)?;
+        let checked = context.with_current_permissions().await?;
+        checked.authorize(
+            Resource::Agent,
+            &context.settings().node_name,
+            Access::Write,
+        )?;
     }
 
-    let body = request.json_body(server.settings()).await?;
+    let body = request.json_body(context.settings()).await?;
     let Body { token } = json::decode_strict(&body, &[])?;
 
-    let api = server.api().for_datacenter(server.datacenter());
-    server
-        .wait_for_disk(move || api.set_token(of, &token))
+    let api = context.node().for_datacenter(context.datacenter());
+    context
+        .wait_for_disk(move || api.tokens().set_token(of, &token))
         .await??;
     tracing::info!(target: "agent", "Updated agent's ACL token: token={name}");
     Ok(empty(StatusCode::OK))
@@ -69,16 +73,13 @@ struct AuthorizeResponse {
 }
 
 /// `POST /v1/internal/acl/authorize`: whether the request's token allows each of these accesses.
-pub(crate) async fn authorize<A: Api>(
-    server: &Server<A>,
-    mut request: Request,
-) -> Result<Response, Error> {
-    if !server.settings().acl {
+pub(crate) async fn authorize(context: &Context, mut request: Request) -> Result<Response, Error> {
+    if !context.settings().acl {
         return Err(unsupported::acl_disabled());
     }
-    let permissions = server.api().permissions_in_datacenter().await?;
-    check_scope(server.settings(), &request.params)?;
-    let body = request.json_body(server.settings()).await?;
+    let permissions = context.node().permissions_in_datacenter().await?;
+    check_scope(context.settings(), &request.params)?;
+    let body = request.json_body(context.settings()).await?;
     let questions: Vec<AuthorizeRequest> = json::decode_strict(&body, &[])?;
     if questions.len() > AUTHORIZATIONS_MAX {
         return Err(Error::bad_request(format!(
@@ -101,7 +102,7 @@ pub(crate) async fn authorize<A: Api>(
         })
     });
     let answers = answers.collect::<Result<Vec<_>, Error>>()?;
-    Ok(server.json(&request.params, &answers))
+    Ok(context.json(&request.params, &answers))
 }
 
 fn allowed(

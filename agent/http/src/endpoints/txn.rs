@@ -21,7 +21,7 @@ use crate::json;
 use crate::key_slashes::{self, Action, Extent};
 use crate::request::Request;
 use crate::response::Response;
-use crate::{Api, Server, Settings, key_names};
+use crate::{Context, Settings, key_names};
 use agent_state::views::{CheckView, NodeService, with_nulls};
 use agent_state::{
     Answer, CatalogVerb, KvCommand, KvEntry, KvOp, KvRead, KvWrite, Node, Outcome, Query, SmallMap,
@@ -34,11 +34,8 @@ use op_error::OpError;
 const OPS_MAX: usize = 128;
 
 /// `PUT /v1/txn`: proposes a transaction to Raft, or reads if it changes nothing.
-pub(crate) async fn handle<A: Api>(
-    server: &Server<A>,
-    mut request: Request,
-) -> Result<Response, Error> {
-    let settings = server.settings();
+pub(crate) async fn handle(context: &Context, mut request: Request) -> Result<Response, Error> {
+    let settings = context.settings();
     check_scope(settings, &request.params)?;
     let value_max = settings.kv_max_value_size;
     let limit = settings.txn_max_req_len.max(value_max);
@@ -54,7 +51,7 @@ pub(crate) async fn handle<A: Api>(
             let query = Query::NodeServices {
                 node: node.id.clone(),
             };
-            node.node = match Box::pin(read_now(server, &request.params, query)).await? {
+            node.node = match Box::pin(read_now(context, &request.params, query)).await? {
                 Answer::NodeServices(Some(found)) => found.node.node.clone(),
                 _ => node.id.clone(),
             };
@@ -64,13 +61,13 @@ pub(crate) async fn handle<A: Api>(
     for kv in ops.iter_mut().filter_map(|op| op.kv.as_mut()) {
         if key_slashes::needs_lookup(&kv.key, &request.params) {
             let name = std::mem::take(&mut kv.key);
-            let key = key_slashes::resolve(server, &request.params, name, kv.action());
+            let key = key_slashes::resolve(context, &request.params, name, kv.action());
             kv.key = Box::pin(key).await?;
         }
     }
 
-    let ops = check_ops(ops, server.datacenter(), settings);
-    run(server, &request, ops).await
+    let ops = check_ops(ops, context.datacenter(), settings);
+    run(context, &request, ops).await
 }
 
 fn decode(body: &[u8]) -> Result<Vec<OpBody>, json::DecodeError> {
@@ -89,21 +86,21 @@ fn decode(body: &[u8]) -> Result<Vec<OpBody>, json::DecodeError> {
     }
 }
 
-async fn run<A: Api>(
-    server: &Server<A>,
+async fn run(
+    context: &Context,
     request: &Request,
     ops: Vec<Result<TxnOp, OpError>>,
 ) -> Result<Response, Error> {
     if ops.iter().any(Result::is_err) {
-        return invalid(server, request, ops).await;
+        return invalid(context, request, ops).await;
     }
     let ops: Vec<TxnOp> = ops.into_iter().flatten().collect();
     if ops.iter().all(TxnOp::is_read) {
-        return read(server, request, ops).await;
+        return read(context, request, ops).await;
     }
-    match external_node::transact(server, ops).await? {
-        Outcome::Txn(results) => Ok(done(server, request, &results, None)),
-        Outcome::TxnFailed(errors) => Ok(failed(server, request, &errors, None)),
+    match external_node::transact(context, ops).await? {
+        Outcome::Txn(results) => Ok(done(context, request, &results, None)),
+        Outcome::TxnFailed(errors) => Ok(failed(context, request, &errors, None)),
         Outcome::Error { text, .. } => Err(Error::internal(text)),
         _ => Err(unexpected()),
     }
@@ -111,8 +108,8 @@ async fn run<A: Api>(
 
 /// Responds to a transaction that has invalid operations. The valid ones are dry-run on a server, because the response lists
 /// every operation that fails.
-async fn invalid<A: Api>(
-    server: &Server<A>,
+async fn invalid(
+    context: &Context,
     request: &Request,
     ops: Vec<Result<TxnOp, OpError>>,
 ) -> Result<Response, Error> {
@@ -133,7 +130,7 @@ async fn invalid<A: Api>(
     }
 
     if !valid.is_empty() {
-        let answer = read_now(server, &request.params, Query::Txn(valid)).await?;
+        let answer = read_now(context, &request.params, Query::Txn(valid)).await?;
         let Answer::Txn(answer) = answer else {
             return Err(unexpected());
         };
@@ -143,28 +140,24 @@ async fn invalid<A: Api>(
         }
         errors.sort_by_key(|error| error.op_index);
     }
-    Ok(failed(server, request, &errors, None))
+    Ok(failed(context, request, &errors, None))
 }
 
 /// Runs a read-only transaction. The response has no index header.
-async fn read<A: Api>(
-    server: &Server<A>,
-    request: &Request,
-    ops: Vec<TxnOp>,
-) -> Result<Response, Error> {
-    let (reply, _) = reply_now(server, &request.params, Query::Txn(ops)).await?;
-    let meta = BodyMeta::of(server, &reply, "");
+async fn read(context: &Context, request: &Request, ops: Vec<TxnOp>) -> Result<Response, Error> {
+    let (reply, _) = reply_now(context, &request.params, Query::Txn(ops)).await?;
+    let meta = BodyMeta::of(context, &reply, "");
     let mut response = match &reply.answer {
-        Answer::Txn(Ok(results)) => done(server, request, results, Some(meta)),
-        Answer::Txn(Err(errors)) => failed(server, request, errors, Some(meta)),
+        Answer::Txn(Ok(results)) => done(context, request, results, Some(meta)),
+        Answer::Txn(Err(errors)) => failed(context, request, errors, Some(meta)),
         _ => return Err(unexpected()),
     };
     set_leader_headers(&mut response, &reply);
-    Ok(mark_filtered(server, response, reply.filtered))
+    Ok(mark_filtered(context, response, reply.filtered))
 }
 
-fn done<A: Api>(
-    server: &Server<A>,
+fn done(
+    context: &Context,
     request: &Request,
     results: &[TxnResult],
     meta: Option<BodyMeta>,
@@ -174,11 +167,11 @@ fn done<A: Api>(
         errors: None,
         meta,
     };
-    server.json(&request.params, &reply)
+    context.json(&request.params, &reply)
 }
 
-fn failed<A: Api>(
-    server: &Server<A>,
+fn failed(
+    context: &Context,
     request: &Request,
     errors: &[TxnError],
     meta: Option<BodyMeta>,
@@ -192,7 +185,7 @@ fn failed<A: Api>(
         errors: Some(errors.collect()),
         meta,
     };
-    let mut response = server.json(&request.params, &reply);
+    let mut response = context.json(&request.params, &reply);
     response.status = StatusCode::CONFLICT;
     response
 }

@@ -8,6 +8,7 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use super::catalog::{named, unexpected};
+use crate::Context;
 use crate::blocking::Headers;
 use crate::error::Error;
 use crate::render::{Shape, read_and_render};
@@ -15,7 +16,6 @@ use crate::request::{Params, Request};
 use crate::response::empty;
 use crate::result_filter::ResultFilter;
 use crate::server::ResponseFuture;
-use crate::{Api, Server};
 use agent_state::filter::schema;
 use agent_state::views::NodeInfoView;
 use agent_state::{Answer, CheckStatus, NodeInfo, Query};
@@ -29,32 +29,32 @@ pub(crate) mod topology;
 
 /// `GET /v1/internal/ui/nodes`: all nodes with their services and checks. `?summary` omits services and their checks, and
 /// `?release` adds each agent's own version as `Release`. Consul has neither parameter.
-pub(crate) fn nodes<A: Api>(server: &Server<A>, request: Request) -> ResponseFuture<'_> {
+pub(crate) fn nodes(context: &Context, request: Request) -> ResponseFuture<'_> {
     let params = request.params;
     let parsed = ResultFilter::from_params(&params, &schema::NODE_INFO)
         .map(|filter| (Query::NodeInfos { node: None }, filter));
-    read_and_render(server, params, parsed, None, show_nodes)
+    read_and_render(context, params, parsed, None, show_nodes)
 }
 
-fn show_nodes<A: Api>(
-    server: &Server<A>,
+fn show_nodes(
+    context: &Context,
     params: Params,
     filter: ResultFilter,
     answer: Answer,
     headers: Headers,
 ) -> ResponseFuture<'_> {
     let shown = infos(answer).map(|infos| {
-        let versions = Versions::of(server, &params);
+        let versions = Versions::of(context, &params);
         let response = if params.has("summary") {
             // Apply the filter before summarizing, so that it can match fields that the summary omits.
-            server.catalog_list(&params, ResultFilter::default(), infos, move |info, out| {
+            context.catalog_list(&params, ResultFilter::default(), infos, move |info, out| {
                 let whole = view(info, &versions);
                 if filter.matches(&whole) {
                     out.push(&whole.summary());
                 }
             })
         } else {
-            server.catalog_list(&params, filter, infos, move |info, out| {
+            context.catalog_list(&params, filter, infos, move |info, out| {
                 out.push(&view(info, &versions))
             })
         };
@@ -64,18 +64,14 @@ fn show_nodes<A: Api>(
 }
 
 /// `GET /v1/internal/ui/node/NAME`: a node with its services and checks.
-pub(crate) fn node<A: Api>(
-    server: &Server<A>,
-    request: Request,
-    name: String,
-) -> ResponseFuture<'_> {
+pub(crate) fn node(context: &Context, request: Request, name: String) -> ResponseFuture<'_> {
     let parsed =
         named(name, "Missing node name").map(|node| (Query::NodeInfos { node: Some(node) }, ()));
-    read_and_render(server, request.params, parsed, None, show_node)
+    read_and_render(context, request.params, parsed, None, show_node)
 }
 
-fn show_node<A: Api>(
-    server: &Server<A>,
+fn show_node(
+    context: &Context,
     params: Params,
     (): (),
     answer: Answer,
@@ -83,7 +79,7 @@ fn show_node<A: Api>(
 ) -> ResponseFuture<'_> {
     let shown = infos(answer).map(|infos| {
         headers.add_to(match infos.first() {
-            Some(info) => server.json(&params, &view(info, &Versions::of(server, &params))),
+            Some(info) => context.json(&params, &view(info, &Versions::of(context, &params))),
             None => empty(StatusCode::NOT_FOUND),
         })
     });
@@ -107,9 +103,9 @@ struct Versions {
 }
 
 impl Versions {
-    fn of<A: Api>(server: &Server<A>, params: &Params) -> Self {
+    fn of(context: &Context, params: &Params) -> Self {
         let mut versions = Self::default();
-        for member in server.api().pools().versions() {
+        for member in context.node().membership().pools().versions() {
             if let Some(version) = member.compatible {
                 versions
                     .compatible
@@ -135,10 +131,10 @@ fn view<'a>(info: &'a NodeInfo, versions: &Versions) -> NodeInfoView<'a> {
 }
 
 /// `GET /v1/internal/ui/catalog-overview`: counts nodes, instances and checks by status.
-pub(crate) fn overview<A: Api>(server: &Server<A>, request: Request) -> ResponseFuture<'_> {
+pub(crate) fn overview(context: &Context, request: Request) -> ResponseFuture<'_> {
     let parsed = Ok((Query::NodeInfos { node: None }, ()));
     read_and_render(
-        server,
+        context,
         request.params,
         parsed,
         Some(Shape::Overview),
@@ -146,15 +142,15 @@ pub(crate) fn overview<A: Api>(server: &Server<A>, request: Request) -> Response
     )
 }
 
-fn show_overview<A: Api>(
-    server: &Server<A>,
+fn show_overview(
+    context: &Context,
     params: Params,
     (): (),
     answer: Answer,
     headers: Headers,
 ) -> ResponseFuture<'_> {
     let shown =
-        infos(answer).map(|infos| headers.add_to(server.json(&params, &Overview::of(&infos))));
+        infos(answer).map(|infos| headers.add_to(context.json(&params, &Overview::of(&infos))));
     Box::pin(ready(shown))
 }
 

@@ -4,11 +4,11 @@
 use std::time::Duration;
 
 use super::catalog::named;
+use crate::Context;
 use crate::blocking::{self, Headers};
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::{Response, empty, text};
-use crate::{Api, Server};
 use hyper::StatusCode;
 
 /// The error of every ACL and token route while ACLs are disabled.
@@ -20,16 +20,13 @@ pub(crate) fn acl_disabled() -> Error {
 }
 
 /// `/v1/peerings` and the lists of services of peers. They never change, so a blocking query waits for its timeout.
-pub(crate) async fn empty_list<A: Api>(
-    server: &Server<A>,
-    request: &Request,
-) -> Result<Response, Error> {
-    let options = blocking::options(server.settings(), server.random(), &request.params)?;
+pub(crate) async fn empty_list(context: &Context, request: &Request) -> Result<Response, Error> {
+    let options = blocking::options(context.settings(), context.random(), &request.params)?;
     let waited = tokio::time::sleep(options.wait);
     // A shutdown ends the wait with the same answer.
-    server.shutdown().run_until_cancelled(waited).await;
+    context.shutdown().run_until_cancelled(waited).await;
     let headers = Headers::new(1, true, Duration::ZERO, options.consistency);
-    Ok(headers.add_to(server.json::<[(); 0]>(&request.params, &[])))
+    Ok(headers.add_to(context.json::<[(); 0]>(&request.params, &[])))
 }
 
 /// `/v1/peering/NAME`: no peering exists.
@@ -50,8 +47,8 @@ pub(crate) fn peering_disabled() -> Error {
 }
 
 /// The error of `/v1/internal/ui/metrics-proxy/`, through which Consul's web interface queries Prometheus.
-pub(crate) fn no_metrics_proxy<A: Api>(server: &Server<A>) -> Error {
-    Error::not_found(if server.settings().ui.enabled {
+pub(crate) fn no_metrics_proxy(context: &Context) -> Error {
+    Error::not_found(if context.settings().ui.enabled {
         "Metrics proxy is not enabled"
     } else {
         "UI is not enabled"
@@ -59,8 +56,8 @@ pub(crate) fn no_metrics_proxy<A: Api>(server: &Server<A>) -> Error {
 }
 
 /// `/debug/pprof/`: profiles of the Go runtime, which this program does not have.
-pub(crate) fn profile<A: Api>(server: &Server<A>, name: &str) -> Result<Response, Error> {
-    if !server.settings().enable_debug {
+pub(crate) fn profile(context: &Context, name: &str) -> Result<Response, Error> {
+    if !context.settings().enable_debug {
         return Err(Error::not_found(
             "Invalid URL path: not a recognized HTTP API endpoint",
         ));

@@ -6,12 +6,12 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::catalog::unexpected;
+use crate::Context;
 use crate::blocking::{BodyMeta, Read, reply_now};
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::{Response, Value};
 use crate::server::route::{Operator, Route};
-use crate::{Api, Server};
 use agent_node::Reply;
 use agent_state::{Answer, NodeInfo, Query, Service};
 
@@ -46,51 +46,45 @@ struct Usage<'a> {
 }
 
 /// `GET /v1/operator/usage/state`: the size of the state, its quota and its largest parts.
-pub(crate) async fn state<A: Api>(
-    server: &Server<A>,
-    request: &Request,
-) -> Result<Response, Error> {
-    let usage = server.api().state_usage(true).await?;
-    Ok(server.json(&request.params, &usage))
+pub(crate) async fn state(context: &Context, request: &Request) -> Result<Response, Error> {
+    let usage = context.node().state_usage(true).await?;
+    Ok(context.json(&request.params, &usage))
 }
 
 /// `GET /v1/operator/top`: the requests of the last minute, in the datacenter or with `?local` at this agent.
-pub(crate) async fn top<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
+pub(crate) async fn top(context: &Context, request: &Request) -> Result<Response, Error> {
     let is_local = request.params.switch("local")?;
-    if is_local && server.is_remote_datacenter() {
+    if is_local && context.is_remote_datacenter() {
         return Err(Error::bad_request(
             "?local cannot be combined with another datacenter",
         ));
     }
-    let report = server.api().traffic(!is_local).await?;
-    Ok(server.json(&request.params, &report))
+    let report = context.node().traffic(!is_local).await?;
+    Ok(context.json(&request.params, &report))
 }
 
 /// Counts nodes and services, with `?global` those of every datacenter that answers.
-pub(crate) async fn usage<A: Api>(
-    server: &Server<A>,
-    request: &Request,
-) -> Result<Response, Error> {
+pub(crate) async fn usage(context: &Context, request: &Request) -> Result<Response, Error> {
     let params = &request.params;
     let query = Query::NodeInfos { node: None };
-    let read = Read::new(server, params, &query)?;
-    let found = read.find(server, &query).await?;
-    let headers = read.headers(server, &found, found.index(&query));
+    let read = Read::new(context, params, &query)?;
+    let found = read.find(context, &query).await?;
+    let headers = read.headers(context, &found, found.index(&query));
     let mut reply = found.reply(&query).await;
-    let headers = headers.filtered(server, reply.filtered);
+    let headers = headers.filtered(context, reply.filtered);
     reply.last_contact = Duration::ZERO;
-    let meta = BodyMeta::of(server, &reply, "leader");
+    let meta = BodyMeta::of(context, &reply, "leader");
 
     let Answer::NodeInfos(nodes) = reply.answer else {
         return Err(unexpected());
     };
 
-    let mut all = vec![(server.datacenter().to_owned(), nodes, reply.filtered)];
+    let mut all = vec![(context.datacenter().to_owned(), nodes, reply.filtered)];
     let mut missing = Vec::new();
     if params.has("global") {
-        for datacenter in server.api().datacenters().await? {
-            if datacenter.name != server.datacenter() {
-                let remote = server.for_datacenter(&datacenter.name);
+        for datacenter in context.node().datacenters().await? {
+            if datacenter.name != context.datacenter() {
+                let remote = context.for_datacenter(&datacenter.name);
                 let nodes = async {
                     remote
                         .authorize_remotely(Route::Operator(Operator::Usage), "GET")
@@ -127,7 +121,7 @@ pub(crate) async fn usage<A: Api>(
         .map(|(name, nodes, _)| (name.as_str(), count(nodes)))
         .collect();
     let shown = Usage { usage, meta };
-    let mut response = headers.add_to(server.json(params, &shown));
+    let mut response = headers.add_to(context.json(params, &shown));
     if !missing.is_empty() {
         response.set("X-Consul-Usage-Warning", Value::Text(missing.join("; ")));
     }

@@ -13,14 +13,14 @@ use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 use uuid::Uuid;
 
-use super::Server;
+use super::Context;
 use super::http1::{Http1Stream, RequestHead};
-use crate::Api;
 use crate::request::Params;
 use crate::response::Response;
 use agent_env::Env;
 use agent_env::NO_ADDRESS;
 use agent_log::audit::{AuditLog, timestamp};
+use agent_node::Node;
 use identity::{Identities, Identity};
 pub(super) use redact::{path_for_log, without_misplaced_tokens};
 
@@ -87,8 +87,8 @@ impl Auditor {
     }
 }
 
-impl<A: Api> Server<A> {
-    /// Like [`Server::respond_unaudited`], but writes audit records.
+impl Context {
+    /// Like [`Context::respond_unaudited`], but writes audit records.
     #[cold]
     pub(super) fn respond_audited(
         &self,
@@ -105,7 +105,7 @@ impl<A: Api> Server<A> {
         let params = Params::parse(query);
         let in_header = head.token.as_ref().map_or("", |token| &token.0);
         let token = params.non_empty("token").unwrap_or(in_header).to_owned();
-        let api = self.api.for_audit(&token);
+        let node = self.node.for_audit(&token);
         let client = http1.client_headers();
         let operation = Arc::new(Operation {
             auditor: Arc::clone(auditor),
@@ -123,7 +123,7 @@ impl<A: Api> Server<A> {
             progress: Mutex::default(),
         });
 
-        let mut lookup = Box::pin(Arc::clone(&operation).identify(api));
+        let mut lookup = Box::pin(Arc::clone(&operation).identify(node));
         Box::pin(async move {
             // The token is usually cached. If servers must be asked, do it in the background, because probes must work without
             // servers.
@@ -175,8 +175,8 @@ impl Unredacted {
 
 impl Operation {
     /// Resolves the token, and writes the first record.
-    async fn identify<A: Api>(self: Arc<Self>, api: A) {
-        let description = self.start(self.auditor.identities.of(&api).await);
+    async fn identify(self: Arc<Self>, node: Node) {
+        let description = self.start(self.auditor.identities.of(&node).await);
         self.progress.lock().description = Some(description);
     }
 

@@ -16,12 +16,11 @@ use super::route::{
     Acl, Agent as AgentRoute, Catalog, Config, Connect, Coordinate, Event, Health, Local, Mesh,
     Operator, Query as QueryRoute, Route, Session, Status, Tokens, Ui, Unsupported,
 };
-use super::{ResponseFuture, Server};
-use crate::Api;
+use super::{Context, ResponseFuture};
 use crate::error::Error;
 use crate::response::Response;
 use agent_acl::{Access, Permissions, Resource};
-use agent_node::{Error as NodeError, ReadOptions};
+use agent_node::{Error as NodeError, Node, ReadOptions};
 use agent_state::{AclQuery, GLOBAL_MANAGEMENT, Query, RevisedTable};
 
 /// The permission that a route requires, and where it is checked.
@@ -40,7 +39,7 @@ pub(crate) enum Permission {
     CheckedByHandler,
     /// Like [`Permission::CheckedByHandler`], for a TTL check update, which must not wait for unavailable servers.
     Report,
-    /// `operator:read`, for the cluster diagnosis, which must also work during an outage. See [`Server::authorize_diagnosis`].
+    /// `operator:read`, for the cluster diagnosis, which must also work during an outage. See [`Context::authorize_diagnosis`].
     Diagnosis,
 }
 
@@ -249,7 +248,7 @@ fn agent_permission(route: AgentRoute) -> Permission {
 const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Checks for handlers of routes that are `Permission::CheckedByHandler`.
-impl<A: Api> Server<A> {
+impl Context {
     /// Checks that the request's token allows this access to the named resource.
     ///
     /// # Errors
@@ -264,26 +263,26 @@ impl<A: Api> Server<A> {
         Ok(checked.map_err(NodeError::from)?)
     }
 
-    /// Checks a [`Permission::Host`] for the token of `api`.
+    /// Checks a [`Permission::Host`] for the token of `node`.
     pub(super) async fn authorize_host(
         &self,
-        api: &A,
+        node: &Node,
         resource: Resource,
         access: Access,
     ) -> Result<(), Error> {
         let checked =
-            api.host_permissions()
+            node.host_permissions()
                 .await?
                 .need(resource, &self.settings().node_name, access);
         Ok(checked.map_err(NodeError::from)?)
     }
 
-    /// Checks a [`Permission::Diagnosis`] for the token of `api`, and returns the token's permissions.
+    /// Checks a [`Permission::Diagnosis`] for the token of `node`, and returns the token's permissions.
     ///
     /// While no server can resolve tokens, a client without ACL settings shows its diagnosis to any caller, as it does
     /// `/v1/agent/self`. The caller then has no permissions, so the names of other clients and of services stay hidden.
-    pub(super) async fn authorize_diagnosis(&self, api: &A) -> Result<Permissions, Error> {
-        let permissions = match api.permissions().await {
+    pub(super) async fn authorize_diagnosis(&self, node: &Node) -> Result<Permissions, Error> {
+        let permissions = match node.permissions().await {
             Err(NodeError::NoLeader | NodeError::NoServers | NodeError::Unknown(_))
                 if !self.settings().acl =>
             {
@@ -304,11 +303,11 @@ impl<A: Api> Server<A> {
     /// 403 if the token lacks the permission in that datacenter.
     pub(crate) async fn authorize_remotely(&self, route: Route, method: &str) -> Result<(), Error> {
         if is_operator_summary(route) {
-            self.api().raft_configuration(true).await?;
+            self.node().route().raft_configuration(true).await?;
         } else if route == Route::Snapshot && method == "PUT" {
             // Check before reading a possibly huge body. The leader also checks `acl:write` for each part.
             let query = Query::Acl(AclQuery::Policy(GLOBAL_MANAGEMENT));
-            self.api().read(query, ReadOptions::default()).await?;
+            self.node().read(query, ReadOptions::default()).await?;
         }
         Ok(())
     }
@@ -343,7 +342,7 @@ impl<A: Api> Server<A> {
         // because the log matters most during an outage.
         let lines = lines.take_while(move |_| {
             let is_denied = server.settings().server
-                && (server.api().has_deleted_token()
+                && (server.node().has_deleted_token()
                     || server.is_denied(route).now_or_never() == Some(true));
             std::future::ready(!is_denied)
         });
@@ -358,7 +357,7 @@ impl<A: Api> Server<A> {
 
     async fn is_denied(&self, route: AgentRoute) -> bool {
         let checked = if let Host(resource, access) = agent_permission(route) {
-            self.authorize_host(self.api(), resource, access).await
+            self.authorize_host(self.node(), resource, access).await
         } else {
             let now = self.with_current_permissions().await;
             now.and_then(|now| now.authorize(Resource::Agent, &self.settings().node_name, Read))

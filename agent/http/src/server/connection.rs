@@ -17,10 +17,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::gzip;
 use super::http1::{Framing, Http1Stream, RequestHead, Unread, chunk, encode};
+use crate::Context;
 use crate::list::List;
 use crate::request::BODY_TIMEOUT;
 use crate::response::{self, Body, Response};
-use crate::{Api, Server};
 use agent_env::BoxStream;
 use agent_env::connection_limit::ConnectionPermit;
 
@@ -51,8 +51,8 @@ const HEAD_BYTES: usize = 384;
 ///
 /// This and other functions on the request path are not `async fn`s, because those store their arguments twice while they wait,
 /// which adds up with ten thousand blocking queries.
-pub(crate) fn serve<A: Api>(
-    server: Arc<Server<A>>,
+pub(crate) fn serve(
+    server: Arc<Context>,
     stream: BoxStream,
     from: SocketAddr,
     permit: ConnectionPermit,
@@ -85,8 +85,8 @@ async fn drain_deadline(shutdown: &CancellationToken) {
     Box::pin(sleep(DRAIN_TIMEOUT)).await;
 }
 
-async fn requests<A: Api>(
-    server: &Server<A>,
+async fn requests(
+    server: &Context,
     http1: &Http1Stream,
     from: &SocketAddr,
     shutdown: &CancellationToken,
@@ -159,8 +159,8 @@ async fn requests<A: Api>(
 }
 
 /// The response to a request; `None` if the client has abandoned it.
-fn answer<A: Api>(
-    server: &Server<A>,
+fn answer(
+    server: &Context,
     http1: &Http1Stream,
     head: RequestHead,
     from: SocketAddr,
@@ -179,8 +179,8 @@ fn is_stream(response: &Response) -> bool {
     !matches!(response.body, Body::Whole(_))
 }
 
-fn send<A: Api>(
-    server: &Server<A>,
+fn send(
+    server: &Context,
     http1: &Http1Stream,
     response: Response,
     framing: Framing,

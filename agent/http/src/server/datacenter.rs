@@ -1,10 +1,10 @@
 //! `?dc=`: forwards requests to other datacenters.
 
 use super::route::{Catalog, Connect, Coordinate, Event, Operator, Route, Tokens};
-use super::{ResponseFuture, Server};
+use super::{Context, ResponseFuture};
+use crate::Settings;
 use crate::error::Error;
 use crate::request::{Params, Request};
-use crate::{Api, Settings};
 use agent_node as node;
 
 /// Where to handle a request that is not simply for the local datacenter.
@@ -92,15 +92,15 @@ pub(crate) fn destination(
     }
 }
 
-impl<A: Api> Server<A> {
-    /// As [`Server::primary_datacenter`], but a client asks its leader instead of assuming that its datacenter is the primary.
+impl Context {
+    /// As [`Context::primary_datacenter`], but a client asks its leader instead of assuming that its datacenter is the primary.
     async fn confirmed_primary(&self) -> Result<String, Error> {
-        if let Some(primary) = self.api().announced_primary() {
+        if let Some(primary) = self.node().membership().announced_primary() {
             return Ok(primary);
         }
         let settings = self.settings();
         if !settings.server && settings.primary_datacenter == settings.datacenter {
-            let source = self.api().acl_replication_status().await?.source;
+            let source = self.node().acl_replication_status().await?.source;
             if !source.is_empty() {
                 return Ok(source);
             }
@@ -135,7 +135,7 @@ impl<A: Api> Server<A> {
                     primary.dispatch(route, request, rest).await
                 }
                 Destination::Local(datacenter) => {
-                    let known = self.api().datacenters().await?;
+                    let known = self.node().datacenters().await?;
                     if !known.iter().any(|candidate| candidate.name == datacenter) {
                         return Err(Error::from(node::Error::NoPath));
                     }

@@ -6,8 +6,7 @@ use super::route::{
     Agent, Catalog, Config, Connect, Coordinate, Event, Health, Local, Mesh, Operator, Query,
     Route, Session, Status, Tokens, Ui, Unsupported,
 };
-use super::{ResponseFuture, Server};
-use crate::Api;
+use super::{Context, ResponseFuture};
 use crate::endpoints::{
     acl, agent, autopilot, catalog, config, connect, coordinate, event, health, history,
     intentions, keyring, kv, local, mesh, query, raft, session, snapshot, status, tokens, txn, ui,
@@ -23,7 +22,7 @@ macro_rules! boxed {
     };
 }
 
-impl<A: Api> Server<A> {
+impl Context {
     /// Calls the handler of a route; `rest` is the path after the endpoint's pattern.
     pub(crate) fn dispatch(
         &self,

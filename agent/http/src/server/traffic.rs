@@ -5,9 +5,8 @@ use std::net::IpAddr;
 use hyper::StatusCode;
 use tokio::time::Instant;
 
-use super::Server;
+use super::Context;
 use super::route::{Acl, Agent, Catalog, Config, Health, Local, Operator, Route, Tokens, Ui};
-use crate::Api;
 use crate::error::Error;
 use crate::request::Request;
 use agent_rpc::traffic::Subject;
@@ -30,12 +29,12 @@ pub(super) struct Arrival<'a> {
 enum Limit {
     Applies,
     /// The limit applies unless the handler exempts the request, for example because it reports a failure. See
-    /// [`Server::admit_command`], [`Server::admit_entry`] and [`Server::admit_check_status`].
+    /// [`Context::admit_command`], [`Context::admit_entry`] and [`Context::admit_check_status`].
     UnlessBadNews,
     Exempt,
 }
 
-impl<A: Api> Server<A> {
+impl Context {
     /// Counts a request. Returns [`Request::is_over_limit`].
     ///
     /// # Errors
@@ -44,8 +43,8 @@ impl<A: Api> Server<A> {
         let secret = &request.token.0;
         let limit = arrival.limit(request);
         let is_admitted =
-            limit == Limit::Exempt || self.api().admits_client(secret, arrival.address);
-        if let Some(mut sample) = self.api().sample_request(secret, arrival.at) {
+            limit == Limit::Exempt || self.node().limiter().admits_client(secret, arrival.address);
+        if let Some(mut sample) = self.node().limiter().sample_request(secret, arrival.at) {
             let route = [request.method.as_str(), " ", arrival.pattern].concat();
             sample.describe(arrival.address, route, arrival.subject());
             sample.is_write = request.method != "GET";
@@ -63,7 +62,7 @@ impl<A: Api> Server<A> {
     pub(crate) fn admit_command(&self, request: &Request, command: &Command) -> Result<(), Error> {
         refuse_if(
             request,
-            request.is_over_limit && !self.api().is_bad_news(command),
+            request.is_over_limit && !self.node().route().is_bad_news(command),
         )
     }
 

@@ -17,8 +17,7 @@ use tokio::time::{Instant, sleep};
 
 use super::datacenter::Destination;
 use super::route::{Catalog, Config, Connect, Mesh, Route};
-use super::{ResponseFuture, Server};
-use crate::Api;
+use super::{Context, ResponseFuture};
 use crate::blocking::{FILTERED_BY_ACLS, INDEX, requested_wait};
 use crate::error::Error;
 use crate::request::{Params, Request, parse_u64};
@@ -149,14 +148,14 @@ pub(super) struct Routed {
     pub(super) rest: String,
 }
 
-impl<A: Api> Server<A> {
+impl Context {
     /// Dispatches a read, and repeats it while the response equals the one that the client already has.
     pub(super) fn dispatch_until_changed(
         &self,
         routed: Routed,
         cause: Cause,
     ) -> ResponseFuture<'_> {
-        let digests = &self.context.digests;
+        let digests = &self.shared.digests;
         let question = digests.question(routed.endpoint, &routed.request, &routed.rest);
         let response = match self.known_response(question, &routed.request.params) {
             Some(known) => Box::pin(self.repeat_while_unchanged(routed, known)),
@@ -180,7 +179,7 @@ impl<A: Api> Server<A> {
         let index = parse_u64(params.non_empty("index")?).ok()?;
         Some(Known {
             index,
-            digest: self.context.digests.get(question, index)?,
+            digest: self.shared.digests.get(question, index)?,
             until: Instant::now() + requested_wait(self.settings(), params).ok()?,
         })
     }
@@ -199,7 +198,7 @@ impl<A: Api> Server<A> {
                 .await?;
             let left = known.until.saturating_duration_since(Instant::now());
             let left = left.saturating_sub(PAUSE).as_millis();
-            known.index = match self.context.digests.of(&response) {
+            known.index = match self.shared.digests.of(&response) {
                 // Block again only if time is left, because `wait=0` would select the default wait time.
                 Some((index, digest))
                     if digest == known.digest && index > known.index && left > 0 =>

@@ -10,11 +10,11 @@ use uuid::Uuid;
 
 use super::objects::{self, AclObject, Names};
 use super::{VariablesView, changed_again, decode_body, read_acl, read_acl_now};
+use crate::Context;
 use crate::error::Error;
 use crate::json::JsonDuration;
 use crate::request::Request;
 use crate::response::Response;
-use crate::{Api, Server};
 use agent_state::{AclAnswer, AclBindingRule, AclCommand, AclMethod, AclQuery};
 use agent_types::duration;
 
@@ -141,46 +141,43 @@ impl MethodBody {
     }
 }
 
-pub(super) async fn list<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
-    let (answer, headers) = read_acl(server, &request.params, AclQuery::Methods).await?;
-    let (found, _) = objects::rows::<AclMethod, A>(server, answer)?;
+pub(super) async fn list(context: &Context, request: &Request) -> Result<Response, Error> {
+    let (answer, headers) = read_acl(context, &request.params, AclQuery::Methods).await?;
+    let (found, _) = objects::rows::<AclMethod>(context, answer)?;
     let views = found.iter().map(|row| MethodView {
         config: None,
         token_name_format: String::new(),
         ..MethodView::of(row)
     });
-    Ok(headers.add_to(server.json(&request.params, &views.collect::<Vec<_>>())))
+    Ok(headers.add_to(context.json(&request.params, &views.collect::<Vec<_>>())))
 }
 
 /// Creates an auth method, or replaces one with the same name as Consul does. consul-k8s re-creates its auth methods on every
 /// upgrade.
-pub(super) async fn create<A: Api>(
-    server: &Server<A>,
-    mut request: Request,
-) -> Result<Response, Error> {
-    let sent: MethodBody = decode_body(server, &mut request).await?;
+pub(super) async fn create(context: &Context, mut request: Request) -> Result<Response, Error> {
+    let sent: MethodBody = decode_body(context, &mut request).await?;
     let method = sent.into_method()?;
-    if stored_name(server, &method.name).await?.is_none()
-        && let Some(created) = objects::write(server, &request, method.clone(), 0).await?
+    if stored_name(context, &method.name).await?.is_none()
+        && let Some(created) = objects::write(context, &request, method.clone(), 0).await?
     {
         return Ok(created);
     }
-    replace(server, &request, method).await
+    replace(context, &request, method).await
 }
 
 /// Returns the stored spelling of an auth method's name, which commands require, or `None` if there is no such method.
-async fn stored_name<A: Api>(server: &Server<A>, name: &str) -> Result<Option<String>, Error> {
-    let answer = read_acl_now(server, AclQuery::Method(name.to_owned())).await?;
-    let (found, _) = objects::rows::<AclMethod, A>(server, answer)?;
+async fn stored_name(context: &Context, name: &str) -> Result<Option<String>, Error> {
+    let answer = read_acl_now(context, AclQuery::Method(name.to_owned())).await?;
+    let (found, _) = objects::rows::<AclMethod>(context, answer)?;
     Ok(found.first().map(|method| method.key()))
 }
 
-async fn replace<A: Api>(
-    server: &Server<A>,
+async fn replace(
+    context: &Context,
     request: &Request,
     method: AclMethod,
 ) -> Result<Response, Error> {
-    objects::replace(server, request, method.key(), |known: &AclMethod| {
+    objects::replace(context, request, method.key(), |known: &AclMethod| {
         if !method.kind.is_empty() && method.kind != known.kind {
             return Err(Error::bad_request(
                 "Changing an auth method's type is not permitted",
@@ -195,8 +192,8 @@ async fn replace<A: Api>(
     .await
 }
 
-pub(super) async fn one<A: Api>(
-    server: &Server<A>,
+pub(super) async fn one(
+    context: &Context,
     mut request: Request,
     name: String,
 ) -> Result<Response, Error> {
@@ -205,7 +202,7 @@ pub(super) async fn one<A: Api>(
     }
     match request.method.as_str() {
         "PUT" => {
-            let sent: MethodBody = decode_body(server, &mut request).await?;
+            let sent: MethodBody = decode_body(context, &mut request).await?;
             if !sent.name.is_empty() && !sent.name.eq_ignore_ascii_case(&name) {
                 return Err(Error::bad_request(
                     "Auth Method Name in URL and payload do not match",
@@ -213,14 +210,14 @@ pub(super) async fn one<A: Api>(
             }
             let mut method = sent.into_method()?;
             method.name = name;
-            replace(server, &request, method).await
+            replace(context, &request, method).await
         }
         "DELETE" => {
-            let name = stored_name(server, &name).await?.unwrap_or(name);
+            let name = stored_name(context, &name).await?.unwrap_or(name);
             let step = AclCommand::DeleteMethod(name.clone());
-            objects::delete::<AclMethod, A>(server, &request, name, step).await
+            objects::delete::<AclMethod>(context, &request, name, step).await
         }
-        _ => objects::show::<AclMethod, A>(server, &request, AclQuery::Method(name)).await,
+        _ => objects::show::<AclMethod>(context, &request, AclQuery::Method(name)).await,
     }
 }
 
@@ -318,43 +315,40 @@ impl RuleBody {
     }
 }
 
-pub(super) async fn rules<A: Api>(
-    server: &Server<A>,
-    request: &Request,
-) -> Result<Response, Error> {
+pub(super) async fn rules(context: &Context, request: &Request) -> Result<Response, Error> {
     let method = request.params.non_empty("authmethod").map(str::to_owned);
     let query = AclQuery::BindingRules(method);
-    let (answer, headers) = read_acl(server, &request.params, query).await?;
-    let (found, _) = objects::rows::<AclBindingRule, A>(server, answer)?;
+    let (answer, headers) = read_acl(context, &request.params, query).await?;
+    let (found, _) = objects::rows::<AclBindingRule>(context, answer)?;
     let views: Vec<_> = found.iter().map(|row| RuleView::of(row)).collect();
-    Ok(headers.add_to(server.json(&request.params, &views)))
+    Ok(headers.add_to(context.json(&request.params, &views)))
 }
 
-pub(super) async fn create_rule<A: Api>(
-    server: &Server<A>,
+pub(super) async fn create_rule(
+    context: &Context,
     mut request: Request,
 ) -> Result<Response, Error> {
-    let sent: RuleBody = decode_body(server, &mut request).await?;
+    let sent: RuleBody = decode_body(context, &mut request).await?;
     objects::refuse_id::<AclBindingRule>(&sent.id)?;
-    let mut rule = sent.into_rule(server.random().uuid());
-    if let Some(name) = stored_name(server, &rule.auth_method).await? {
+    let mut rule = sent.into_rule(context.random().uuid());
+    if let Some(name) = stored_name(context, &rule.auth_method).await? {
         rule.auth_method = name;
     }
-    let written = objects::write(server, &request, rule, 0).await?;
+    let written = objects::write(context, &request, rule, 0).await?;
     written.ok_or_else(changed_again)
 }
 
-pub(super) async fn one_rule<A: Api>(
-    server: &Server<A>,
+pub(super) async fn one_rule(
+    context: &Context,
     mut request: Request,
     rest: String,
 ) -> Result<Response, Error> {
     let id = objects::id_in_path::<AclBindingRule>(&rest)?;
     match request.method.as_str() {
         "PUT" => {
-            let sent: RuleBody = decode_body(server, &mut request).await?;
+            let sent: RuleBody = decode_body(context, &mut request).await?;
             let rule = sent.into_rule(id);
-            objects::replace(server, &request, id, |known: &AclBindingRule| {
+            objects::replace(context, &request, id, |known: &AclBindingRule| {
                 if !rule.auth_method.is_empty()
                     && !rule.auth_method.eq_ignore_ascii_case(&known.auth_method)
                 {
@@ -371,8 +365,8 @@ pub(super) async fn one_rule<A: Api>(
         }
         "DELETE" => {
             let step = AclCommand::DeleteBindingRule(id);
-            objects::delete::<AclBindingRule, A>(server, &request, id, step).await
+            objects::delete::<AclBindingRule>(context, &request, id, step).await
         }
-        _ => objects::show::<AclBindingRule, A>(server, &request, AclQuery::BindingRule(id)).await,
+        _ => objects::show::<AclBindingRule>(context, &request, AclQuery::BindingRule(id)).await,
     }
 }

@@ -10,7 +10,7 @@ use super::tokens::TokenView;
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::Response;
-use crate::{Api, Server, json};
+use crate::{Context, json};
 use agent_acl::login::{Login, OidcCallback, OidcStart};
 use agent_state::ANONYMOUS_SECRET;
 use agent_types::Secret;
@@ -23,11 +23,8 @@ struct Body {
     meta: BTreeMap<String, String>,
 }
 
-pub(super) async fn login<A: Api>(
-    server: &Server<A>,
-    mut request: Request,
-) -> Result<Response, Error> {
-    let body = request.json_body(server.settings()).await?;
+pub(super) async fn login(context: &Context, mut request: Request) -> Result<Response, Error> {
+    let body = request.json_body(context.settings()).await?;
     let sent = json::decode_strict::<Body>(&body, IGNORED_FIELDS)?;
     let login = Login {
         method: sent.authmethod,
@@ -37,9 +34,9 @@ pub(super) async fn login<A: Api>(
     if let Some(why) = login.invalid() {
         return Err(Error::bad_request(why));
     }
-    let done = server.api().login(login).await?;
+    let done = context.node().login(login).await?;
     let view = TokenView::of(&done.token, &done.names);
-    Ok(server.json(&request.params, &view))
+    Ok(context.json(&request.params, &view))
 }
 
 #[derive(Default, Deserialize)]
@@ -52,8 +49,8 @@ struct StartBody {
 }
 
 /// `POST /v1/acl/oidc/auth-url`: the address of a provider's login page.
-pub(super) async fn oidc_auth_url<A: Api>(
-    server: &Server<A>,
+pub(super) async fn oidc_auth_url(
+    context: &Context,
     mut request: Request,
 ) -> Result<Response, Error> {
     #[derive(Serialize)]
@@ -61,7 +58,7 @@ pub(super) async fn oidc_auth_url<A: Api>(
         #[serde(rename = "AuthURL")]
         url: String,
     }
-    let body = request.json_body(server.settings()).await?;
+    let body = request.json_body(context.settings()).await?;
     let sent = json::decode_strict::<StartBody>(&body, IGNORED_FIELDS)?;
     let start = OidcStart {
         method: sent.authmethod,
@@ -72,8 +69,8 @@ pub(super) async fn oidc_auth_url<A: Api>(
     if let Some(why) = start.invalid() {
         return Err(Error::bad_request(why));
     }
-    let url = server.api().oidc_login_page(start).await?;
-    Ok(server.json(&request.params, &View { url }))
+    let url = context.node().oidc_login_page(start).await?;
+    Ok(context.json(&request.params, &View { url }))
 }
 
 #[derive(Default, Deserialize)]
@@ -86,12 +83,12 @@ struct CallbackBody {
 }
 
 /// `POST /v1/acl/oidc/callback`: creates a token for a user whom the OIDC provider has redirected back.
-pub(super) async fn oidc_callback<A: Api>(
-    server: &Server<A>,
+pub(super) async fn oidc_callback(
+    context: &Context,
     mut request: Request,
 ) -> Result<Response, Error> {
     // Callback pages also forward the parameters that the provider added to the URL, so ignore those.
-    let body = request.json_body(server.settings()).await?;
+    let body = request.json_body(context.settings()).await?;
     let added = ["authuser", "hd", "iss", "prompt", "scope", "session_state"];
     let sent: CallbackBody = json::decode_strict(&body, &added)?;
     let callback = OidcCallback {
@@ -103,40 +100,34 @@ pub(super) async fn oidc_callback<A: Api>(
     if let Some(why) = callback.invalid() {
         return Err(Error::bad_request(why));
     }
-    let done = server.api().oidc_callback(callback).await?;
+    let done = context.node().oidc_callback(callback).await?;
     let view = TokenView::of(&done.token, &done.names);
-    Ok(server.json(&request.params, &view))
+    Ok(context.json(&request.params, &view))
 }
 
 /// `GET /v1/internal/ui/oidc-auth-methods`: lists the OIDC auth methods for users who are not logged in yet.
-pub(super) async fn oidc_methods<A: Api>(
-    server: &Server<A>,
-    request: &Request,
-) -> Result<Response, Error> {
+pub(super) async fn oidc_methods(context: &Context, request: &Request) -> Result<Response, Error> {
     #[derive(Serialize)]
     #[serde(rename_all = "PascalCase")]
     struct View<'a> {
         name: &'a str,
         display_name: &'a str,
     }
-    let methods = server.api().oidc_methods().await?;
+    let methods = context.node().oidc_methods().await?;
     let views = methods.iter().map(|method| View {
         name: &method.name,
         display_name: &method.display_name,
     });
-    Ok(server.json(&request.params, &views.collect::<Vec<_>>()))
+    Ok(context.json(&request.params, &views.collect::<Vec<_>>()))
 }
 
-pub(super) async fn logout<A: Api>(
-    server: &Server<A>,
-    request: &Request,
-) -> Result<Response, Error> {
-    if server.api().secret() == ANONYMOUS_SECRET {
+pub(super) async fn logout(context: &Context, request: &Request) -> Result<Response, Error> {
+    if context.node().secret() == ANONYMOUS_SECRET {
         return Err(Error {
             status: StatusCode::UNAUTHORIZED,
             text: "Supplied token does not exist".into(),
         });
     }
-    server.api().logout().await?;
-    Ok(server.json(&request.params, &true))
+    context.node().logout().await?;
+    Ok(context.json(&request.params, &true))
 }

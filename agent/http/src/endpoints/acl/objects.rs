@@ -7,11 +7,11 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use super::{LinkBody, change, changed_again, parse_id, read_acl, read_acl_now};
+use crate::Context;
 use crate::endpoints::catalog::unexpected;
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::Response;
-use crate::{Api, Server};
 /// Names of referenced objects, by id; empty for types without references.
 pub(super) use agent_state::AclNames as Names;
 use agent_state::{AclAnswer, AclCommand, AclQuery};
@@ -69,38 +69,38 @@ pub(super) trait NamedAclObject: AclObject<Key = Uuid> {
 }
 
 /// The objects in an answer that have not expired.
-pub(super) fn rows<K: AclObject, A: Api>(
-    server: &Server<A>,
+pub(super) fn rows<K: AclObject>(
+    context: &Context,
     answer: AclAnswer,
 ) -> Result<(Vec<Arc<K>>, Names), Error> {
     let (mut rows, names) = K::rows(answer).ok_or_else(unexpected)?;
-    rows.retain(|row| !row.is_over(server.unix_ms()));
+    rows.retain(|row| !row.is_over(context.unix_ms()));
     Ok((rows, names))
 }
 
 /// The only object in an answer.
-pub(super) fn only<K: AclObject, A: Api>(
-    server: &Server<A>,
+pub(super) fn only<K: AclObject>(
+    context: &Context,
     answer: AclAnswer,
 ) -> Result<(Arc<K>, Names), Error> {
-    let (mut rows, names) = rows(server, answer)?;
+    let (mut rows, names) = rows(context, answer)?;
     Ok((rows.pop().ok_or_else(K::missing)?, names))
 }
 
 /// Reads the current object from the leader.
-pub(super) async fn find<K: AclObject, A: Api>(
-    server: &Server<A>,
+pub(super) async fn find<K: AclObject>(
+    context: &Context,
     key: K::Key,
 ) -> Result<(Arc<K>, Names), Error> {
-    only(server, read_acl_now(server, K::query(key)).await?)
+    only(context, read_acl_now(context, K::query(key)).await?)
 }
 
 /// Like [`find`], but a missing object gives the error "Cannot find ... to delete".
-pub(super) async fn find_to_delete<K: AclObject, A: Api>(
-    server: &Server<A>,
+pub(super) async fn find_to_delete<K: AclObject>(
+    context: &Context,
     key: K::Key,
 ) -> Result<Arc<K>, Error> {
-    match find::<K, A>(server, key).await {
+    match find::<K>(context, key).await {
         Ok((row, _)) => Ok(row),
         Err(error) if error == K::missing() => Err(Error::not_found(format!(
             "Cannot find {} to delete",
@@ -111,47 +111,47 @@ pub(super) async fn find_to_delete<K: AclObject, A: Api>(
 }
 
 /// Responds with the only object that the query returns.
-pub(super) async fn show<K: AclObject, A: Api>(
-    server: &Server<A>,
+pub(super) async fn show<K: AclObject>(
+    context: &Context,
     request: &Request,
     query: AclQuery,
 ) -> Result<Response, Error> {
-    let (answer, headers) = read_acl(server, &request.params, query).await?;
-    let (row, names) = only::<K, A>(server, answer)?;
-    Ok(headers.add_to(server.json(&request.params, &row.view(&names))))
+    let (answer, headers) = read_acl(context, &request.params, query).await?;
+    let (row, names) = only::<K>(context, answer)?;
+    Ok(headers.add_to(context.json(&request.params, &row.view(&names))))
 }
 
 /// Responds with the object of that name.
-pub(super) async fn show_named<K: NamedAclObject, A: Api>(
-    server: &Server<A>,
+pub(super) async fn show_named<K: NamedAclObject>(
+    context: &Context,
     request: &Request,
     name: String,
 ) -> Result<Response, Error> {
     if name.is_empty() {
         return Err(Error::bad_request(format!("Missing {} Name", K::NOUN)));
     }
-    show::<K, A>(server, request, K::query_named(name)).await
+    show::<K>(context, request, K::query_named(name)).await
 }
 
 /// Writes an object and responds with it; `None` if it was modified concurrently.
-pub(super) async fn write<K: AclObject, A: Api>(
-    server: &Server<A>,
+pub(super) async fn write<K: AclObject>(
+    context: &Context,
     request: &Request,
     row: K,
     cas: u64,
 ) -> Result<Option<Response>, Error> {
-    if !change(server, K::set(Box::new(row.clone()), cas)).await? {
+    if !change(context, K::set(Box::new(row.clone()), cas)).await? {
         return Ok(None);
     }
-    let (row, names) = read_back(server, row).await;
-    Ok(Some(server.json(&request.params, &row.view(&names))))
+    let (row, names) = read_back(context, row).await;
+    Ok(Some(context.json(&request.params, &row.view(&names))))
 }
 
 /// Reads back an object that was just written, for its indexes and link names. If the read fails, the written object is returned,
 /// because the write may have removed the caller's own permission and the response may hold the only copy of a secret.
-pub(super) async fn read_back<K: AclObject, A: Api>(server: &Server<A>, row: K) -> (Arc<K>, Names) {
+pub(super) async fn read_back<K: AclObject>(context: &Context, row: K) -> (Arc<K>, Names) {
     let key = row.key();
-    find::<K, A>(server, key).await.unwrap_or_else(|_| {
+    find::<K>(context, key).await.unwrap_or_else(|_| {
         let names: Names = row
             .links()
             .into_iter()
@@ -162,17 +162,17 @@ pub(super) async fn read_back<K: AclObject, A: Api>(server: &Server<A>, row: K) 
 }
 
 /// Replaces an object by the result of `make`, and responds with it.
-pub(super) async fn replace<K: AclObject, A: Api>(
-    server: &Server<A>,
+pub(super) async fn replace<K: AclObject>(
+    context: &Context,
     request: &Request,
     key: K::Key,
     make: impl Fn(&K) -> Result<K, Error>,
 ) -> Result<Response, Error> {
     for _ in 0..TRIES {
-        let (known, names) = find::<K, A>(server, key.clone()).await?;
+        let (known, names) = find::<K>(context, key.clone()).await?;
         let mut row = make(&known)?;
         row.drop_dead_links(&known, &names);
-        let written = write(server, request, row, known.modify_index());
+        let written = write(context, request, row, known.modify_index());
         if let Some(response) = written.await? {
             return Ok(response);
         }
@@ -186,15 +186,15 @@ pub(super) fn drop_dead(links: &mut Vec<Uuid>, stored: &[Uuid], names: &Names) {
 }
 
 /// Deletes an object by proposing `step`. Fails with 404 if the object does not exist.
-pub(super) async fn delete<K: AclObject, A: Api>(
-    server: &Server<A>,
+pub(super) async fn delete<K: AclObject>(
+    context: &Context,
     request: &Request,
     key: K::Key,
     step: AclCommand,
 ) -> Result<Response, Error> {
-    find_to_delete::<K, A>(server, key).await?;
-    change(server, step).await?;
-    Ok(server.json(&request.params, &true))
+    find_to_delete::<K>(context, key).await?;
+    change(context, step).await?;
+    Ok(context.json(&request.params, &true))
 }
 
 /// Parses the id in a path.
@@ -218,14 +218,14 @@ pub(super) fn refuse_id<K: AclObject>(id: &str) -> Result<(), Error> {
 }
 
 /// Resolves references to ids, without duplicates.
-pub(super) async fn ids_of<K: NamedAclObject, A: Api>(
-    server: &Server<A>,
+pub(super) async fn ids_of<K: NamedAclObject>(
+    context: &Context,
     links: Vec<LinkBody>,
 ) -> Result<Vec<Uuid>, Error> {
     let mut ids = Vec::new();
     for link in links {
         let id = match link.id.as_str() {
-            "" => id_of::<K, A>(server, link.name).await?,
+            "" => id_of::<K>(context, link.name).await?,
             id => parse_id(id, &format!("{} ID", K::NOUN))?,
         };
         if !ids.contains(&id) {
@@ -235,9 +235,9 @@ pub(super) async fn ids_of<K: NamedAclObject, A: Api>(
     Ok(ids)
 }
 
-async fn id_of<K: NamedAclObject, A: Api>(server: &Server<A>, name: String) -> Result<Uuid, Error> {
-    let answer = read_acl_now(server, K::query_named(name.clone())).await?;
-    match rows::<K, A>(server, answer)?.0.pop() {
+async fn id_of<K: NamedAclObject>(context: &Context, name: String) -> Result<Uuid, Error> {
+    let answer = read_acl_now(context, K::query_named(name.clone())).await?;
+    match rows::<K>(context, answer)?.0.pop() {
         Some(row) => Ok(row.key()),
         None => Err(Error::internal(format!(
             "No such ACL {} with name {name:?}",

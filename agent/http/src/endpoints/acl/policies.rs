@@ -7,10 +7,10 @@ use uuid::Uuid;
 
 use super::objects::{self, AclObject, NamedAclObject, Names};
 use super::{changed_again, decode_body, hash_of_policy, read_acl};
+use crate::Context;
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::{Response, Value};
-use crate::{Api, Server};
 use agent_acl::Rules;
 use agent_state::{AclAnswer, AclCommand, AclPolicy, AclQuery};
 
@@ -112,26 +112,23 @@ impl Body {
     }
 }
 
-pub(super) async fn list<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
-    let (answer, headers) = read_acl(server, &request.params, AclQuery::Policies).await?;
-    let (mut found, _) = objects::rows::<AclPolicy, A>(server, answer)?;
+pub(super) async fn list(context: &Context, request: &Request) -> Result<Response, Error> {
+    let (answer, headers) = read_acl(context, &request.params, AclQuery::Policies).await?;
+    let (mut found, _) = objects::rows::<AclPolicy>(context, answer)?;
     found.sort_by_cached_key(|row| row.name.to_lowercase());
     let views = found.iter().map(|row| PolicyView {
         rules: None,
         ..PolicyView::of(row)
     });
-    Ok(headers.add_to(server.json(&request.params, &views.collect::<Vec<_>>())))
+    Ok(headers.add_to(context.json(&request.params, &views.collect::<Vec<_>>())))
 }
 
-pub(super) async fn create<A: Api>(
-    server: &Server<A>,
-    mut request: Request,
-) -> Result<Response, Error> {
-    let body: Body = decode_body(server, &mut request).await?;
+pub(super) async fn create(context: &Context, mut request: Request) -> Result<Response, Error> {
+    let body: Body = decode_body(context, &mut request).await?;
     objects::refuse_id::<AclPolicy>(&body.id)?;
-    let policy = body.into_policy(server.random().uuid());
+    let policy = body.into_policy(context.random().uuid());
     check_rules(&request, &policy)?;
-    let written = objects::write(server, &request, policy.clone(), 0).await?;
+    let written = objects::write(context, &request, policy.clone(), 0).await?;
     Ok(with_warning(written.ok_or_else(changed_again)?, &policy))
 }
 
@@ -166,15 +163,15 @@ fn with_warning(mut response: Response, policy: &AclPolicy) -> Response {
     response
 }
 
-pub(super) async fn one<A: Api>(
-    server: &Server<A>,
+pub(super) async fn one(
+    context: &Context,
     mut request: Request,
     rest: String,
 ) -> Result<Response, Error> {
     let id = objects::id_in_path::<AclPolicy>(&rest)?;
     match request.method.as_str() {
         "PUT" => {
-            let sent: Body = decode_body(server, &mut request).await?;
+            let sent: Body = decode_body(context, &mut request).await?;
             if !sent.id.is_empty() && sent.id != rest {
                 return Err(Error::bad_request(
                     "Policy ID in URL and payload do not match",
@@ -183,9 +180,9 @@ pub(super) async fn one<A: Api>(
             let policy = sent.into_policy(id);
             if let Some(builtin) = AclPolicy::builtin().iter().find(|row| row.id == id) {
                 refuse_change(builtin, &policy)?;
-                return Ok(server.json(&request.params, &PolicyView::of(builtin)));
+                return Ok(context.json(&request.params, &PolicyView::of(builtin)));
             }
-            let written = objects::replace(server, &request, id, |stored: &AclPolicy| {
+            let written = objects::replace(context, &request, id, |stored: &AclPolicy| {
                 if stored.rules != policy.rules {
                     check_rules(&request, &policy)?;
                 }
@@ -194,10 +191,9 @@ pub(super) async fn one<A: Api>(
             Ok(with_warning(written.await?, &policy))
         }
         "DELETE" => {
-            objects::delete::<AclPolicy, A>(server, &request, id, AclCommand::DeletePolicy(id))
-                .await
+            objects::delete::<AclPolicy>(context, &request, id, AclCommand::DeletePolicy(id)).await
         }
-        _ => objects::show::<AclPolicy, A>(server, &request, AclQuery::Policy(id)).await,
+        _ => objects::show::<AclPolicy>(context, &request, AclQuery::Policy(id)).await,
     }
 }
 

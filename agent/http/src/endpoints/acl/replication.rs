@@ -4,11 +4,11 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use super::{Acl, AclAnswer, AclQuery, read_acl_now};
+use crate::Context;
 use crate::endpoints::connect::time;
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::Response;
-use crate::{Api, Server};
 use agent_acl::replication::ReplicationStatus;
 
 /// `/v1/acl/replication`.
@@ -27,13 +27,13 @@ struct View<'a> {
     last_error_message: &'a str,
 }
 
-pub(super) async fn show<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
+pub(super) async fn show(context: &Context, request: &Request) -> Result<Response, Error> {
     const NEVER: &str = "0001-01-01T00:00:00Z";
     let at = |time_ms: Option<u64>| time_ms.map_or_else(|| NEVER.to_owned(), time);
-    let copying = if server.is_of_primary() {
+    let copying = if context.is_of_primary() {
         ReplicationStatus::default()
     } else {
-        server.api().acl_replication_status().await?
+        context.node().acl_replication_status().await?
     };
     let view = View {
         enabled: copying.enabled,
@@ -55,7 +55,7 @@ pub(super) async fn show<A: Api>(server: &Server<A>, request: &Request) -> Resul
         last_error: at(copying.error_ms),
         last_error_message: &copying.error,
     };
-    Ok(server.json(&request.params, &view))
+    Ok(context.json(&request.params, &view))
 }
 
 /// Whether a request writes objects that are replicated from the primary datacenter. Token routes are not covered, because their
@@ -91,36 +91,33 @@ pub(super) fn is_of_primary(route: Acl, method: &str) -> bool {
 }
 
 /// The API of the primary datacenter, if the request's datacenter replicates from it.
-pub(super) async fn primary<A: Api>(server: &Server<A>) -> Result<Option<Server<A>>, Error> {
-    if server.is_of_primary() {
+pub(super) async fn primary(context: &Context) -> Result<Option<Context>, Error> {
+    if context.is_of_primary() {
         return Ok(None);
     }
-    let replicates = server.api().acl_replication_status().await?.enabled;
-    Ok(replicates.then(|| server.for_datacenter(&server.primary_datacenter())))
+    let replicates = context.node().acl_replication_status().await?.enabled;
+    Ok(replicates.then(|| context.for_datacenter(&context.primary_datacenter())))
 }
 
 /// Returns a handle for the primary datacenter if the request's datacenter does not replicate tokens, and so resolves them in the
 /// primary.
-pub(super) async fn token_source<A: Api>(server: &Server<A>) -> Option<Server<A>> {
-    if server.is_of_primary() {
+pub(super) async fn token_source(context: &Context) -> Option<Context> {
+    if context.is_of_primary() {
         return None;
     }
     // Ignore errors, so that stale reads are still served from this datacenter when there is no leader.
-    let status = server.api().acl_replication_status().await.ok()?;
-    let primary = &server.primary_datacenter();
-    (status.is_without_tokens()).then(|| server.for_datacenter(primary))
+    let status = context.node().acl_replication_status().await.ok()?;
+    let primary = &context.primary_datacenter();
+    (status.is_without_tokens()).then(|| context.for_datacenter(primary))
 }
 
 /// The API of the primary datacenter, if a token must be changed there; `None` for local tokens.
-pub(super) async fn owner<A: Api>(
-    server: &Server<A>,
-    accessor: Uuid,
-) -> Result<Option<Server<A>>, Error> {
-    if server.is_of_primary() {
+pub(super) async fn owner(context: &Context, accessor: Uuid) -> Result<Option<Context>, Error> {
+    if context.is_of_primary() {
         return Ok(None);
     }
-    match read_acl_now(server, AclQuery::Token(accessor)).await? {
+    match read_acl_now(context, AclQuery::Token(accessor)).await? {
         AclAnswer::Tokens(rows, _) if rows.iter().any(|row| row.local) => Ok(None),
-        _ => primary(server).await,
+        _ => primary(context).await,
     }
 }

@@ -10,10 +10,10 @@ use super::{
     GrantsBody, GrantsView, LinkBody, NodeBody, ServiceBody, TemplatedBody, changed_again,
     decode_body, hash_of_role, parse_id, read_acl,
 };
+use crate::Context;
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::Response;
-use crate::{Api, Server};
 use agent_state::{AclAnswer, AclCommand, AclQuery, AclRole};
 
 #[derive(Serialize)]
@@ -105,7 +105,7 @@ struct Body {
 }
 
 impl Body {
-    async fn into_role<A: Api>(self, server: &Server<A>, id: Uuid) -> Result<AclRole, Error> {
+    async fn into_role(self, context: &Context, id: Uuid) -> Result<AclRole, Error> {
         let grants = GrantsBody {
             policies: self.policies,
             serviceidentities: self.serviceidentities,
@@ -116,53 +116,50 @@ impl Body {
             id,
             name: self.name,
             description: self.description,
-            grants: grants.into_grants(server).await?,
+            grants: grants.into_grants(context).await?,
             ..AclRole::default()
         })
     }
 }
 
-pub(super) async fn list<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
+pub(super) async fn list(context: &Context, request: &Request) -> Result<Response, Error> {
     let policy = request.params.non_empty("policy");
     let policy = policy.map(|id| parse_id(id, "policy ID")).transpose()?;
-    let (answer, headers) = read_acl(server, &request.params, AclQuery::Roles(policy)).await?;
-    let (mut found, names) = objects::rows::<AclRole, A>(server, answer)?;
+    let (answer, headers) = read_acl(context, &request.params, AclQuery::Roles(policy)).await?;
+    let (mut found, names) = objects::rows::<AclRole>(context, answer)?;
     found.sort_by_cached_key(|row| row.name.to_lowercase());
     let views: Vec<_> = found.iter().map(|row| RoleView::of(row, &names)).collect();
-    Ok(headers.add_to(server.json(&request.params, &views)))
+    Ok(headers.add_to(context.json(&request.params, &views)))
 }
 
-pub(super) async fn create<A: Api>(
-    server: &Server<A>,
-    mut request: Request,
-) -> Result<Response, Error> {
-    let body: Body = decode_body(server, &mut request).await?;
+pub(super) async fn create(context: &Context, mut request: Request) -> Result<Response, Error> {
+    let body: Body = decode_body(context, &mut request).await?;
     objects::refuse_id::<AclRole>(&body.id)?;
-    let role = body.into_role(server, server.random().uuid()).await?;
-    let written = objects::write(server, &request, role, 0).await?;
+    let role = body.into_role(context, context.random().uuid()).await?;
+    let written = objects::write(context, &request, role, 0).await?;
     written.ok_or_else(changed_again)
 }
 
-pub(super) async fn one<A: Api>(
-    server: &Server<A>,
+pub(super) async fn one(
+    context: &Context,
     mut request: Request,
     rest: String,
 ) -> Result<Response, Error> {
     let id = objects::id_in_path::<AclRole>(&rest)?;
     match request.method.as_str() {
         "PUT" => {
-            let sent: Body = decode_body(server, &mut request).await?;
+            let sent: Body = decode_body(context, &mut request).await?;
             if !sent.id.is_empty() && sent.id != rest {
                 return Err(Error::bad_request(
                     "Role ID in URL and payload do not match",
                 ));
             }
-            let role = sent.into_role(server, id).await?;
-            objects::replace(server, &request, id, |_| Ok(role.clone())).await
+            let role = sent.into_role(context, id).await?;
+            objects::replace(context, &request, id, |_| Ok(role.clone())).await
         }
         "DELETE" => {
-            objects::delete::<AclRole, A>(server, &request, id, AclCommand::DeleteRole(id)).await
+            objects::delete::<AclRole>(context, &request, id, AclCommand::DeleteRole(id)).await
         }
-        _ => objects::show::<AclRole, A>(server, &request, AclQuery::Role(id)).await,
+        _ => objects::show::<AclRole>(context, &request, AclQuery::Role(id)).await,
     }
 }

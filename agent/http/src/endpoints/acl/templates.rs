@@ -9,10 +9,10 @@ use uuid::Uuid;
 
 use super::decode_body;
 use super::policies::PolicyView;
+use crate::Context;
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::Response;
-use crate::{Api, Server};
 use agent_acl::{TEMPLATES, Template, template, templates_of};
 use agent_state::{AclGrants, AclPolicy};
 
@@ -39,11 +39,11 @@ impl View {
     }
 }
 
-pub(super) fn list<A: Api>(server: &Server<A>, request: &Request) -> Response {
+pub(super) fn list(context: &Context, request: &Request) -> Response {
     let all = TEMPLATES
         .iter()
         .map(|template| (template.name, View::of(template)));
-    server.json(&request.params, &all.collect::<BTreeMap<_, _>>())
+    context.json(&request.params, &all.collect::<BTreeMap<_, _>>())
 }
 
 fn find(name: &str) -> Result<&'static Template, Error> {
@@ -56,17 +56,13 @@ fn find(name: &str) -> Result<&'static Template, Error> {
     })
 }
 
-pub(super) fn named<A: Api>(
-    server: &Server<A>,
-    request: &Request,
-    name: &str,
-) -> Result<Response, Error> {
-    Ok(server.json(&request.params, &View::of(find(name)?)))
+pub(super) fn named(context: &Context, request: &Request, name: &str) -> Result<Response, Error> {
+    Ok(context.json(&request.params, &View::of(find(name)?)))
 }
 
 /// Renders the policy that the template would give to a token.
-pub(super) async fn preview<A: Api>(
-    server: &Server<A>,
+pub(super) async fn preview(
+    context: &Context,
     mut request: Request,
     name: &str,
 ) -> Result<Response, Error> {
@@ -77,12 +73,12 @@ pub(super) async fn preview<A: Api>(
     }
     let template = find(name)?;
     let variables = if template.is_named() {
-        decode_body(server, &mut request).await?
+        decode_body(context, &mut request).await?
     } else {
         Variables::default()
     };
     let policy = synthetic_policy(template, &variables.name)?;
-    Ok(server.json(&request.params, &PolicyView::of(&policy)))
+    Ok(context.json(&request.params, &PolicyView::of(&policy)))
 }
 
 /// Renders the synthetic policies for the identities and templated policies of a token or role.

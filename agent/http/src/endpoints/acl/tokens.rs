@@ -15,13 +15,13 @@ use super::{
     GrantsBody, GrantsView, IGNORED_FIELDS, Link, LinkBody, NodeBody, ServiceBody, TemplatedBody,
     change, changed_again, decode_body, hash, links, parse_id, read_acl, read_acl_now, replication,
 };
+use crate::Context;
 use crate::blocking::Headers;
 use crate::endpoints::connect::time;
 use crate::error::{Error, wrong_method};
 use crate::json::{self, JsonDuration};
 use crate::request::Request;
 use crate::response::Response;
-use crate::{Api, Server};
 use agent_state::{
     ANONYMOUS_ACCESSOR, ANONYMOUS_SECRET, AclAnswer, AclCommand, AclGrants, AclPolicy, AclQuery,
     AclRole, AclToken, GLOBAL_MANAGEMENT, TokenFilter,
@@ -187,12 +187,12 @@ impl Body {
         }
     }
 
-    async fn into_token<A: Api>(
+    async fn into_token(
         self,
-        server: &Server<A>,
+        context: &Context,
         expires_ms: Option<u64>,
     ) -> Result<AclToken, Error> {
-        let roles = objects::ids_of::<AclRole, A>(server, self.roles).await?;
+        let roles = objects::ids_of::<AclRole>(context, self.roles).await?;
         let grants = GrantsBody {
             policies: self.policies,
             serviceidentities: self.serviceidentities,
@@ -203,7 +203,7 @@ impl Body {
             name: self.name.unwrap_or_default(),
             secret: self.secretid,
             description: self.description,
-            grants: grants.into_grants(server).await?,
+            grants: grants.into_grants(context).await?,
             roles,
             local: self.local,
             expires_ms,
@@ -213,37 +213,34 @@ impl Body {
 }
 
 /// `PUT /v1/acl/bootstrap`: creates the first token.
-pub(super) async fn bootstrap<A: Api>(
-    server: &Server<A>,
-    mut request: Request,
-) -> Result<Response, Error> {
+pub(super) async fn bootstrap(context: &Context, mut request: Request) -> Result<Response, Error> {
     #[derive(Debug, Default, Deserialize)]
     #[serde(default)]
     struct Sent {
         bootstrapsecret: String,
     }
 
-    let body = request.json_body(server.settings()).await?;
+    let body = request.json_body(context.settings()).await?;
     let Sent { bootstrapsecret } = if body.trim_ascii().is_empty() {
         Sent::default()
     } else {
         json::decode_strict(&body, IGNORED_FIELDS)?
     };
     let secret = match bootstrapsecret.as_str() {
-        "" => server.random().uuid().to_string(),
+        "" => context.random().uuid().to_string(),
         // Keep the given spelling, because secrets are compared as text and some tools print UUIDs in upper case.
         text => parse_id(text, "BootstrapSecret").map(|_| text.to_owned())?,
     };
 
     let token = AclToken {
-        accessor: server.random().uuid(),
+        accessor: context.random().uuid(),
         secret,
         description: "Bootstrap Token (Global Management)".to_owned(),
         grants: AclGrants {
             policies: vec![GLOBAL_MANAGEMENT],
             ..AclGrants::default()
         },
-        created_ms: server.unix_ms(),
+        created_ms: context.unix_ms(),
         ..AclToken::default()
     };
 
@@ -252,20 +249,20 @@ pub(super) async fn bootstrap<A: Api>(
         reset: 0,
     };
     // Use the anonymous token: bootstrap is protected by the reset index, and the client's token may belong to a former cluster.
-    if !change(&server.with_token(ANONYMOUS_SECRET), step).await? {
+    if !change(&context.with_token(ANONYMOUS_SECRET), step).await? {
         return Err(changed_again());
     }
 
-    let server = server.with_token(&token.secret);
-    let (row, names) = objects::read_back(&server, token).await;
+    let context = context.with_token(&token.secret);
+    let (row, names) = objects::read_back(&context, token).await;
     let view = TokenView {
         id: Some(&row.secret),
         ..TokenView::of(&row, &names)
     };
-    Ok(server.json(&request.params, &view))
+    Ok(context.json(&request.params, &view))
 }
 
-pub(super) async fn list<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
+pub(super) async fn list(context: &Context, request: &Request) -> Result<Response, Error> {
     let params = &request.params;
     let id = |name: &str, what: &str| {
         let given = params.non_empty(name);
@@ -290,85 +287,78 @@ pub(super) async fn list<A: Api>(server: &Server<A>, request: &Request) -> Resul
         service: params.non_empty("servicename").map(str::to_owned),
     };
 
-    let primary = replication::token_source(server).await;
-    let server = primary.as_ref().unwrap_or(server);
-    let (answer, headers) = read_acl(server, params, AclQuery::Tokens(filter)).await?;
-    let (found, names) = objects::rows::<AclToken, A>(server, answer)?;
+    let primary = replication::token_source(context).await;
+    let context = primary.as_ref().unwrap_or(context);
+    let (answer, headers) = read_acl(context, params, AclQuery::Tokens(filter)).await?;
+    let (found, names) = objects::rows::<AclToken>(context, answer)?;
     let views: Vec<_> = found.iter().map(|row| TokenView::of(row, &names)).collect();
-    Ok(headers.add_to(server.json(params, &views)))
+    Ok(headers.add_to(context.json(params, &views)))
 }
 
-pub(super) async fn create<A: Api>(
-    server: &Server<A>,
-    mut request: Request,
-) -> Result<Response, Error> {
-    let sent: Body = decode_body(server, &mut request).await?;
+pub(super) async fn create(context: &Context, mut request: Request) -> Result<Response, Error> {
+    let sent: Body = decode_body(context, &mut request).await?;
     let primary = if sent.local {
         None
     } else {
-        replication::primary(server).await?
+        replication::primary(context).await?
     };
-    let server = primary.as_ref().unwrap_or(server);
+    let context = primary.as_ref().unwrap_or(context);
 
-    let now_ms = server.unix_ms();
+    let now_ms = context.unix_ms();
     let end = sent.end(now_ms)?;
     let accessor = match sent.accessorid.as_str() {
-        "" => server.random().uuid(),
+        "" => context.random().uuid(),
         text => parse_id(text, "AccessorID")?,
     };
     if !sent.secretid.is_empty() {
         parse_id(&sent.secretid, "SecretID")?;
     }
 
-    let mut token = sent.into_token(server, end).await?;
+    let mut token = sent.into_token(context, end).await?;
     token.accessor = accessor;
     token.created_ms = now_ms;
     if token.secret.is_empty() {
-        token.secret = server.random().uuid().to_string();
+        token.secret = context.random().uuid().to_string();
     }
-    let written = objects::write(server, &request, token, 0).await?;
+    let written = objects::write(context, &request, token, 0).await?;
     written.ok_or_else(|| Error::internal("Invalid Token: AccessorID is already in use"))
 }
 
 /// `GET /v1/acl/token/self`.
-pub(super) async fn own<A: Api>(server: &Server<A>, request: &Request) -> Result<Response, Error> {
-    let query = AclQuery::SecretToken(server.api().secret());
-    show(server, request, query).await
+pub(super) async fn own(context: &Context, request: &Request) -> Result<Response, Error> {
+    let query = AclQuery::SecretToken(context.node().secret());
+    show(context, request, query).await
 }
 
-async fn show<A: Api>(
-    server: &Server<A>,
-    request: &Request,
-    query: AclQuery,
-) -> Result<Response, Error> {
+async fn show(context: &Context, request: &Request, query: AclQuery) -> Result<Response, Error> {
     let is_anonymous = query == AclQuery::Token(ANONYMOUS_ACCESSOR)
         || query == AclQuery::SecretToken(ANONYMOUS_SECRET.to_owned());
-    let here = show_stored(server, request, query.clone()).await;
+    let here = show_stored(context, request, query.clone()).await;
     // Read the anonymous token from the primary even if it was found here. Every datacenter stores one, including those that use
     // the primary's.
     if (here.is_err() || is_anonymous)
-        && let Some(primary) = replication::token_source(server).await
+        && let Some(primary) = replication::token_source(context).await
     {
         return show_stored(&primary, request, query).await;
     }
     here
 }
 
-async fn show_stored<A: Api>(
-    server: &Server<A>,
+async fn show_stored(
+    context: &Context,
     request: &Request,
     query: AclQuery,
 ) -> Result<Response, Error> {
-    let (answer, headers) = read_acl(server, &request.params, query).await?;
-    let (row, names) = objects::only::<AclToken, A>(server, answer)?;
+    let (answer, headers) = read_acl(context, &request.params, query).await?;
+    let (row, names) = objects::only::<AclToken>(context, answer)?;
     if request.params.has("expanded") {
-        return expanded(server, request, &row, &names, headers).await;
+        return expanded(context, request, &row, &names, headers).await;
     }
-    Ok(headers.add_to(server.json(&request.params, &TokenView::of(&row, &names))))
+    Ok(headers.add_to(context.json(&request.params, &TokenView::of(&row, &names))))
 }
 
-async fn expanded<A: Api>(
-    server: &Server<A>,
+async fn expanded(
+    context: &Context,
     request: &Request,
     row: &AclToken,
     names: &Names,
@@ -377,7 +367,7 @@ async fn expanded<A: Api>(
     let mut all_roles: Vec<(Arc<AclRole>, Names)> = Vec::new();
     for id in &row.roles {
         let (found, names) =
-            objects::rows::<AclRole, A>(server, read_acl_now(server, AclQuery::Role(*id)).await?)?;
+            objects::rows::<AclRole>(context, read_acl_now(context, AclQuery::Role(*id)).await?)?;
         all_roles.extend(found.into_iter().map(|role| (role, names.clone())));
     }
 
@@ -393,8 +383,8 @@ async fn expanded<A: Api>(
     wanted.dedup();
     let mut all_policies: Vec<Arc<AclPolicy>> = Vec::new();
     for id in wanted {
-        let found = read_acl_now(server, AclQuery::Policy(id)).await?;
-        all_policies.extend(objects::rows::<AclPolicy, A>(server, found)?.0);
+        let found = read_acl_now(context, AclQuery::Policy(id)).await?;
+        all_policies.extend(objects::rows::<AclPolicy>(context, found)?.0);
     }
 
     let grants = all_roles
@@ -414,15 +404,15 @@ async fn expanded<A: Api>(
             .iter()
             .map(|(role, names)| RoleView::of(role, names))
             .collect(),
-        default_policy: server.default_policy(),
-        down_policy: server.settings().down_policy,
-        resolved_by_agent: &server.settings().node_name,
+        default_policy: context.default_policy(),
+        down_policy: context.settings().down_policy,
+        resolved_by_agent: &context.settings().node_name,
     };
-    Ok(headers.add_to(server.json(&request.params, &view)))
+    Ok(headers.add_to(context.json(&request.params, &view)))
 }
 
-pub(super) async fn one<A: Api>(
-    server: &Server<A>,
+pub(super) async fn one(
+    context: &Context,
     mut request: Request,
     rest: String,
 ) -> Result<Response, Error> {
@@ -433,8 +423,8 @@ pub(super) async fn one<A: Api>(
         return match request.method.as_str() {
             "PUT" => {
                 let accessor = parse_id(id, "AccessorID")?;
-                let owner = replication::owner(server, accessor).await?;
-                clone(owner.as_ref().unwrap_or(server), request, accessor).await
+                let owner = replication::owner(context, accessor).await?;
+                clone(owner.as_ref().unwrap_or(context), request, accessor).await
             }
             method => Ok(wrong_method(method, &["PUT"])),
         };
@@ -442,23 +432,23 @@ pub(super) async fn one<A: Api>(
 
     let accessor = parse_id(&rest, "AccessorID")?;
     let owner = match request.method.as_str() {
-        "PUT" | "DELETE" => replication::owner(server, accessor).await?,
+        "PUT" | "DELETE" => replication::owner(context, accessor).await?,
         _ => None,
     };
-    let server = owner.as_ref().unwrap_or(server);
+    let context = owner.as_ref().unwrap_or(context);
     match request.method.as_str() {
         "PUT" => {
-            let sent: Body = decode_body(server, &mut request).await?;
+            let sent: Body = decode_body(context, &mut request).await?;
             if !sent.accessorid.is_empty() && !sent.accessorid.eq_ignore_ascii_case(&rest) {
                 return Err(Error::bad_request(
                     "Token Accessor ID in URL and payload do not match",
                 ));
             }
-            let now_ms = server.unix_ms();
+            let now_ms = context.unix_ms();
             let end = sent.end(now_ms)?;
             let name = sent.name.clone();
-            let token = sent.into_token(server, end).await?;
-            objects::replace(server, &request, accessor, |known: &AclToken| {
+            let token = sent.into_token(context, end).await?;
+            objects::replace(context, &request, accessor, |known: &AclToken| {
                 // Keep the stored name if the request has none, so that older clients do not erase it.
                 let name = name.as_ref().unwrap_or(&known.name).clone();
                 let token = token.clone();
@@ -467,16 +457,16 @@ pub(super) async fn one<A: Api>(
             .await
         }
         "DELETE" => {
-            let known = objects::find_to_delete::<AclToken, A>(server, accessor).await?;
-            if known.secret == server.api().secret() {
+            let known = objects::find_to_delete::<AclToken>(context, accessor).await?;
+            if known.secret == context.node().secret() {
                 return Err(Error::bad_request(
                     "Deletion of the request's authorization token is not permitted",
                 ));
             }
-            change(server, AclCommand::DeleteTokens(vec![accessor])).await?;
-            Ok(server.json(&request.params, &true))
+            change(context, AclCommand::DeleteTokens(vec![accessor])).await?;
+            Ok(context.json(&request.params, &true))
         }
-        _ => show(server, &request, AclQuery::Token(accessor)).await,
+        _ => show(context, &request, AclQuery::Token(accessor)).await,
     }
 }
 
@@ -514,19 +504,15 @@ fn differs_from_clone(clone: &AclToken, sent: &AclToken) -> bool {
         || (has_grants && (&sent.grants, &sent.roles) != (&clone.grants, &clone.roles))
 }
 
-async fn clone<A: Api>(
-    server: &Server<A>,
-    mut request: Request,
-    accessor: Uuid,
-) -> Result<Response, Error> {
-    let body = request.json_body(server.settings()).await?;
+async fn clone(context: &Context, mut request: Request, accessor: Uuid) -> Result<Response, Error> {
+    let body = request.json_body(context.settings()).await?;
     let sent: Body = if body.trim_ascii().is_empty() {
         Body::default()
     } else {
         json::decode_strict(&body, IGNORED_FIELDS)?
     };
 
-    let (known, names) = objects::find::<AclToken, A>(server, accessor).await?;
+    let (known, names) = objects::find::<AclToken>(context, accessor).await?;
     if !known.auth_method.is_empty() {
         return Err(Error::bad_request(
             "Cannot clone a token created from an auth method",
@@ -539,15 +525,15 @@ async fn clone<A: Api>(
     };
     let mut token = AclToken {
         name: sent.name.clone().unwrap_or_else(|| known.name.clone()),
-        accessor: server.random().uuid(),
-        secret: server.random().uuid().to_string(),
+        accessor: context.random().uuid(),
+        secret: context.random().uuid().to_string(),
         description,
-        created_ms: server.unix_ms(),
+        created_ms: context.unix_ms(),
         ..AclToken::clone(&known)
     };
 
     let end = sent.end(token.created_ms)?;
-    let mut sent = sent.into_token(server, end).await?;
+    let mut sent = sent.into_token(context, end).await?;
     sent.drop_dead_links(&known, &names);
     token.drop_dead_links(&known, &names);
     if differs_from_clone(&token, &sent) {
@@ -555,6 +541,6 @@ async fn clone<A: Api>(
             "A clone has the permissions, locality and expiration time of its original: create a new token if these must differ",
         ));
     }
-    let written = objects::write(server, &request, token, 0).await?;
+    let written = objects::write(context, &request, token, 0).await?;
     written.ok_or_else(changed_again)
 }

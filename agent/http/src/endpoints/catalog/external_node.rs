@@ -5,8 +5,8 @@
 
 use std::collections::BTreeSet;
 
+use crate::Context;
 use crate::error::Error;
-use crate::{Api, Server};
 use agent_node::ReadOptions;
 use agent_state::name::fold;
 use agent_state::{
@@ -15,12 +15,12 @@ use agent_state::{
 };
 
 /// Applies a [`Command::Register`].
-pub(super) async fn register<A: Api>(server: &Server<A>, command: Command) -> Result<(), Error> {
+pub(super) async fn register(context: &Context, command: Command) -> Result<(), Error> {
     let with_id = match &command {
         Command::Register(rows) if rows.node.id.is_some() => Some(rows.clone()),
         _ => None,
     };
-    let mut outcome = server.propose(command).await?;
+    let mut outcome = context.propose(command).await?;
     if let (
         Outcome::Error {
             code: Refusal::NodeNameTaken,
@@ -29,7 +29,7 @@ pub(super) async fn register<A: Api>(server: &Server<A>, command: Command) -> Re
         Some(rows),
     ) = (&outcome, with_id)
     {
-        outcome = Box::pin(replace_id(server, *rows))
+        outcome = Box::pin(replace_id(context, *rows))
             .await?
             .unwrap_or(outcome);
     }
@@ -41,18 +41,15 @@ pub(super) async fn register<A: Api>(server: &Server<A>, command: Command) -> Re
 
 /// Applies a transaction. If it fails on external nodes that have a different ID, it is retried with operations that clear those
 /// IDs first.
-pub(crate) async fn transact<A: Api>(
-    server: &Server<A>,
-    ops: Vec<TxnOp>,
-) -> Result<Outcome, Error> {
+pub(crate) async fn transact(context: &Context, ops: Vec<TxnOp>) -> Result<Outcome, Error> {
     if !ops
         .iter()
         .any(|op| matches!(op, TxnOp::Node { node, .. } if node.id.is_some()))
     {
-        return Ok(server.propose(Command::Txn(ops)).await?);
+        return Ok(context.propose(Command::Txn(ops)).await?);
     }
 
-    let errors = match server.propose(Command::Txn(ops.clone())).await? {
+    let errors = match context.propose(Command::Txn(ops.clone())).await? {
         Outcome::TxnFailed(errors) => errors,
         outcome => return Ok(outcome),
     };
@@ -64,7 +61,7 @@ pub(crate) async fn transact<A: Api>(
     for (position, mut op) in ops.into_iter().enumerate() {
         if let TxnOp::Node { verb, node } = &mut op
             && errors.iter().any(|error| error.op_index == position)
-            && let Some(removal) = Box::pin(id_removal(server, *verb, node)).await?
+            && let Some(removal) = Box::pin(id_removal(context, *verb, node)).await?
         {
             repeated.push(removal);
             freed.insert(fold(&node.node).into_owned());
@@ -77,7 +74,7 @@ pub(crate) async fn transact<A: Api>(
         return Ok(Outcome::TxnFailed(errors));
     }
 
-    let mut outcome = server.propose(Command::Txn(repeated)).await?;
+    let mut outcome = context.propose(Command::Txn(repeated)).await?;
     match &mut outcome {
         Outcome::Txn(results) => {
             let is_removal = |node: &Node| node.id.is_none() && freed.contains(&*fold(&node.node));
@@ -96,16 +93,16 @@ pub(crate) async fn transact<A: Api>(
 
 /// Returns the operation that clears an external node's ID so that it can be written with a different ID, or `None` if that does
 /// not apply.
-async fn id_removal<A: Api>(
-    server: &Server<A>,
+async fn id_removal(
+    context: &Context,
     verb: CatalogVerb,
     node: &Node,
 ) -> Result<Option<TxnOp>, Error> {
     let query = Query::NodeInfos {
         node: Some(node.node.clone()),
     };
-    let Answer::NodeInfos(found) = server
-        .api()
+    let Answer::NodeInfos(found) = context
+        .node()
         .read(query, ReadOptions::default())
         .await?
         .answer
@@ -128,10 +125,10 @@ async fn id_removal<A: Api>(
 }
 
 /// Registers an external node under a new ID. Returns `None` if the node has an agent.
-async fn replace_id<A: Api>(server: &Server<A>, rows: Register) -> Result<Option<Outcome>, Error> {
+async fn replace_id(context: &Context, rows: Register) -> Result<Option<Outcome>, Error> {
     let name = rows.node.node.clone();
     let verb = CatalogVerb::Set;
-    let Some(removal) = id_removal(server, verb, &rows.node).await? else {
+    let Some(removal) = id_removal(context, verb, &rows.node).await? else {
         return Ok(None);
     };
 
@@ -154,5 +151,5 @@ async fn replace_id<A: Api>(server: &Server<A>, rows: Register) -> Result<Option
             ..check
         }),
     }));
-    Ok(Some(server.propose(Command::Txn(ops)).await?))
+    Ok(Some(context.propose(Command::Txn(ops)).await?))
 }

@@ -6,19 +6,19 @@ use futures::future::ready;
 use serde::{Serialize, Serializer};
 
 use super::{node_meta, unexpected};
+use crate::Context;
 use crate::blocking::Headers;
 use crate::render::{Kept, Shape, read_and_render};
 use crate::request::{Params, Request};
 use crate::response::Response;
 use crate::result_filter::ResultFilter;
 use crate::server::ResponseFuture;
-use crate::{Api, Server};
 use agent_node::WholeCatalog;
 use agent_state::filter::schema;
 use agent_state::views::CatalogService;
 use agent_state::{Answer, Node, PREFETCH_ROWS, Query, Service, prefetch};
 
-pub(crate) fn services<A: Api>(server: &Server<A>, request: Request) -> ResponseFuture<'_> {
+pub(crate) fn services(context: &Context, request: Request) -> ResponseFuture<'_> {
     let params = request.params;
     let parsed = ResultFilter::from_params(&params, &schema::SERVICE_NODE).map(|filter| {
         let meta = node_meta(&params);
@@ -29,24 +29,24 @@ pub(crate) fn services<A: Api>(server: &Server<A>, request: Request) -> Response
         };
         (query, Selection(filter))
     });
-    read_and_render(server, params, parsed, Some(Shape::ServiceNames), show)
+    read_and_render(context, params, parsed, Some(Shape::ServiceNames), show)
 }
 
 /// The filter that selects the instances whose names and tags are listed.
 struct Selection(ResultFilter);
 
 impl Kept for Selection {
-    fn render_from_catalog<A: Api>(
+    fn render_from_catalog(
         &self,
-        server: &Server<A>,
+        context: &Context,
         params: &Params,
         store: WholeCatalog<'_>,
     ) -> Option<Response> {
         let meta = node_meta(params);
         Some(if self.0.matches_all() && meta.is_empty() {
-            server.compact_json(params, &AllNames(store))
+            context.compact_json(params, &AllNames(store))
         } else {
-            server.compact_json(params, &self.names(store.instances(&meta)))
+            context.compact_json(params, &self.names(store.instances(&meta)))
         })
     }
 }
@@ -88,20 +88,20 @@ impl Serialize for AllNames<'_> {
     }
 }
 
-fn show<A: Api>(
-    server: &Server<A>,
+fn show(
+    context: &Context,
     params: Params,
     selection: Selection,
     answer: Answer,
     headers: Headers,
 ) -> ResponseFuture<'_> {
     let response = match &answer {
-        Answer::Services(services) => server.json(&params, services),
+        Answer::Services(services) => context.json(&params, services),
         Answer::ServiceNodes(instances) => {
             let instances = instances
                 .iter()
                 .map(|instance| (&*instance.node, &*instance.service));
-            server.compact_json(&params, &selection.names(instances))
+            context.compact_json(&params, &selection.names(instances))
         }
         _ => return Box::pin(ready(Err(unexpected()))),
     };

@@ -9,7 +9,7 @@ use futures::future::{select_all, try_join_all};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use crate::{Api, Server};
+use crate::Context;
 use agent_node::{CacheControl, Error, Found, ReadOptions};
 use agent_state::entries::chain::EntryLookup;
 use agent_state::entries::{self, central_config};
@@ -38,7 +38,7 @@ pub(super) struct CentralConfig {
 impl CentralConfig {
     /// Reads the config entries for one proxy or gateway. They are read by name rather than listed, because the agent cache keeps
     /// a separate copy for each token.
-    pub(super) async fn of<A: Api>(server: &Server<A>, service: &Service) -> Self {
+    pub(super) async fn of(context: &Context, service: &Service) -> Self {
         let Some(proxy) = proxy_of(service) else {
             return Self::default();
         };
@@ -49,42 +49,45 @@ impl CentralConfig {
         names.insert(destination(service, &proxy));
         let queries = names.into_iter().map(|name| entry(SERVICE_DEFAULTS, name));
         let queries = queries.collect();
-        Self::read(server, queries, pending()).await
+        Self::read(context, queries, pending()).await
     }
 
     /// Reads the entries of all proxies and gateways.
     ///
     /// Clients poll the service list with short timeouts, so during a known outage this returns without waiting and uses only
     /// cached entries.
-    pub(super) async fn of_all<A: Api>(server: &Server<A>) -> Self {
+    pub(super) async fn of_all(context: &Context) -> Self {
         let kind = SERVICE_DEFAULTS.to_owned();
         let until_outage = async {
-            let api = server.api();
-            let is_outage = api.are_all_servers_silent()
+            let api = context.node();
+            let is_outage = api.route().are_all_servers_silent()
                 || matches!(
-                    api.leader_address().await,
+                    api.route().leader_address().await,
                     Ok(None) | Err(agent_node::Error::NoLeader | agent_node::Error::NoServers)
                 );
             if !is_outage {
                 pending::<()>().await;
             }
         };
-        Self::read(server, vec![Query::Entries { kind }], until_outage).await
+        Self::read(context, vec![Query::Entries { kind }], until_outage).await
     }
 
     /// Runs the given queries and the query for `proxy-defaults`. `give_up` is polled only if the agent must ask a server.
-    async fn read<A: Api>(
-        server: &Server<A>,
+    async fn read(
+        context: &Context,
         mut queries: Vec<Query>,
         give_up: impl Future<Output = ()>,
     ) -> Self {
         let mut central = Self::default();
-        if !server.settings().central_config {
+        if !context.settings().central_config {
             return central;
         }
 
         queries.push(entry("proxy-defaults", "global"));
-        let finds: Vec<_> = queries.iter().map(|query| find(server, query, 0)).collect();
+        let finds: Vec<_> = queries
+            .iter()
+            .map(|query| find(context, query, 0))
+            .collect();
         let found = tokio::select! {
             biased;
             found = try_join_all(finds) => found.ok(),
@@ -128,7 +131,7 @@ impl CentralConfig {
     }
 
     /// Waits until an entry may have changed.
-    pub(super) async fn changed<A: Api>(&self, server: &Server<A>) {
+    pub(super) async fn changed(&self, context: &Context) {
         if self.has_failed {
             return sleep(RETRY_PAUSE).await;
         }
@@ -136,7 +139,7 @@ impl CentralConfig {
             return pending().await;
         }
         let waits: Vec<_> = (self.asked.iter())
-            .map(|(query, index)| Box::pin(find(server, query, *index)))
+            .map(|(query, index)| Box::pin(find(context, query, *index)))
             .collect();
         if !matches!(select_all(waits).await.0, Ok(Some(_))) {
             sleep(RETRY_PAUSE).await;
@@ -182,14 +185,10 @@ fn destination<'a>(service: &'a Service, proxy: &'a Value) -> &'a str {
 }
 
 /// Reads entries through the agent cache; `None` if the token may not read them.
-async fn find<A: Api>(
-    server: &Server<A>,
-    query: &Query,
-    min_index: u64,
-) -> Result<Option<Found>, Error> {
+async fn find(context: &Context, query: &Query, min_index: u64) -> Result<Option<Found>, Error> {
     let options = ReadOptions::stale_after(min_index, WAIT_MAX);
     let cache = Some(CacheControl::default());
-    match server.api().find(query, &options, cache).await {
+    match context.node().find(query, &options, cache).await {
         Err(Error::Denied(_)) => Ok(None),
         found => found.map(Some),
     }

@@ -6,13 +6,13 @@ use serde::Serialize;
 use tokio::time::timeout;
 use uuid::Uuid;
 
+use crate::Context;
 use crate::blocking::check_scope;
 use crate::endpoints::autopilot;
 use crate::endpoints::connect::time;
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::Response;
-use crate::{Api, Server};
 use agent_leader::autopilot::ServerHealth;
 use agent_node::ClusterObservations;
 use agent_node::diagnosis::observed::{last_contact, member, quorum, servers};
@@ -26,20 +26,20 @@ use agent_types::diagnosis::{CatalogHealth, Problem, Survivor};
 const ACTIVITY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Reports the cluster's servers, problems with their remedies, certificates and history. Works without a leader.
-pub(crate) async fn cluster<A: Api>(
-    server: &Server<A>,
-    request: &Request,
-) -> Result<Response, Error> {
-    check_scope(server.settings(), &request.params)?;
-    let observed = server.api().observe_cluster(server.permissions()).await?;
+pub(crate) async fn cluster(context: &Context, request: &Request) -> Result<Response, Error> {
+    check_scope(context.settings(), &request.params)?;
+    let observed = context
+        .node()
+        .observe_cluster(context.permissions())
+        .await?;
     let servers = servers(&observed);
-    let mut shown = Overview::of(&observed, &servers, server.datacenter(), server.unix_ms());
+    let mut shown = Overview::of(&observed, &servers, context.datacenter(), context.unix_ms());
     if request.params.has("activity") {
         // The diagnosis matters most when the servers do not respond, so an error only leaves the list empty.
-        let activity = timeout(ACTIVITY_TIMEOUT, server.api().activity(true)).await;
+        let activity = timeout(ACTIVITY_TIMEOUT, context.node().activity(true)).await;
         shown.activity = Some(activity.ok().and_then(Result::ok).unwrap_or_default());
     }
-    Ok(server.json(&request.params, &shown))
+    Ok(context.json(&request.params, &shown))
 }
 
 #[derive(Serialize)]

@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep_until};
 use super::infos;
 use super::instances::InstanceCounts;
 use super::summary::{Summary, summaries};
+use crate::Context;
 use crate::blocking::{Read, read_now};
 use crate::endpoints::catalog::unexpected;
 use crate::error::Error;
@@ -21,7 +22,6 @@ use crate::request::{Params, Request};
 use crate::response::{Body, Response};
 use crate::result_filter::ResultFilter;
 use crate::server::ResponseFuture;
-use crate::{Api, Server};
 use agent_node::WholeCatalog;
 use agent_state::entries::central_config::Modes;
 use agent_state::entries::gateways::{API, INGRESS, TERMINATING};
@@ -98,25 +98,25 @@ fn summaries_of(store: WholeCatalog<'_>, name: &str) -> Vec<SharedSummary> {
 ///
 /// With `?health`, which Consul does not have, the filter selects the services that have a matching instance, each summary
 /// covers the whole service, and `Instances` counts its instances by health.
-pub(crate) fn services<A: Api>(server: &Server<A>, request: Request) -> ResponseFuture<'_> {
+pub(crate) fn services(context: &Context, request: Request) -> ResponseFuture<'_> {
     let params = request.params;
     Box::pin(async move {
         let filter = ResultFilter::from_params(&params, &schema::SERVICE_HEALTH)?;
         let query = Query::NodeInfos { node: None };
-        let read = Read::new(server, &params, &query)?;
-        let found = read.find(server, &query).await?;
+        let read = Read::new(context, &params, &query)?;
+        let found = read.find(context, &query).await?;
         if found.is_large(&query) {
             agent_env::move_to_pool().await;
         }
 
-        let mut headers = read.headers(server, &found, found.index(&query));
+        let mut headers = read.headers(context, &found, found.index(&query));
         let mut memory = None;
         let mut services = match found.whole_catalog() {
-            Some(store) if filter.matches_all() => server.summaries().of(store),
+            Some(store) if filter.matches_all() => context.summaries().of(store),
             _ => {
-                memory = Some(server.memory().reserve(found.bytes(&query)).await);
+                memory = Some(context.memory().reserve(found.bytes(&query)).await);
                 let reply = found.reply(&query).await;
-                headers = headers.filtered(server, reply.filtered);
+                headers = headers.filtered(context, reply.filtered);
                 let nodes = infos(reply.answer)?;
                 if params.has("health") {
                     whole_summaries(&nodes, &filter)
@@ -126,8 +126,8 @@ pub(crate) fn services<A: Api>(server: &Server<A>, request: Request) -> Response
             }
         };
 
-        apply_central_modes(server, &params, &mut services).await?;
-        let response = with_gateways(server, &params, services).await?;
+        apply_central_modes(context, &params, &mut services).await?;
+        let response = with_gateways(context, &params, services).await?;
         if let (Body::List(list), Some(memory)) = (&response.body, memory) {
             list.hold(memory, None);
         }
@@ -161,8 +161,8 @@ fn whole_summaries(nodes: &[NodeInfo], filter: &ResultFilter) -> Vec<SharedSumma
 }
 
 /// Applies the `Mode` of config entries to the services whose proxies have none.
-async fn apply_central_modes<A: Api>(
-    server: &Server<A>,
+async fn apply_central_modes(
+    context: &Context,
     params: &Params,
     services: &mut [SharedSummary],
 ) -> Result<(), Error> {
@@ -172,7 +172,7 @@ async fn apply_central_modes<A: Api>(
     let mut modes = Modes::default();
     for kind in ["proxy-defaults", "service-defaults"] {
         let kind = kind.to_owned();
-        let Answer::Entries(entries) = read_now(server, params, Query::Entries { kind }).await?
+        let Answer::Entries(entries) = read_now(context, params, Query::Entries { kind }).await?
         else {
             return Err(unexpected());
         };
@@ -187,8 +187,8 @@ async fn apply_central_modes<A: Api>(
 }
 
 /// Builds the response, adding the information from gateway config entries to the summaries.
-async fn with_gateways<A: Api>(
-    server: &Server<A>,
+async fn with_gateways(
+    context: &Context,
     params: &Params,
     mut services: Vec<SharedSummary>,
 ) -> Result<Response, Error> {
@@ -201,7 +201,7 @@ async fn with_gateways<A: Api>(
         }
         let gateway = summary.name.to_string();
         let Answer::GatewayServices(linked) =
-            read_now(server, params, Query::GatewayServices { gateway }).await?
+            read_now(context, params, Query::GatewayServices { gateway }).await?
         else {
             return Err(unexpected());
         };
@@ -212,7 +212,7 @@ async fn with_gateways<A: Api>(
     }
 
     let with_health = params.has("health");
-    Ok(server.list(
+    Ok(context.list(
         params,
         ResultFilter::default(),
         services,

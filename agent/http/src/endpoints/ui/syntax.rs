@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use saphyr_parser::{Event, Marker, Parser};
 use serde::Serialize;
 
+use crate::Context;
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::Response;
-use crate::{Api, Server};
 use agent_acl::{Access, Resource};
 use agent_types::document;
 
@@ -23,24 +23,24 @@ struct SyntaxError {
 
 /// Responds with the first syntax error in the body, or `null`. Parsing is costly, so the request needs write permission on the
 /// key and is limited to the maximum value size.
-pub(crate) async fn syntax<A: Api>(
-    server: &Server<A>,
+pub(crate) async fn syntax(
+    context: &Context,
     mut request: Request,
     key: String,
 ) -> Result<Response, Error> {
-    server.authorize(Resource::Key, &key, Access::Write)?;
+    context.authorize(Resource::Key, &key, Access::Write)?;
     let check = match request.params.get("format") {
         Some("hcl") => check_hcl,
         Some("yaml") => check_yaml,
         _ => return Err(Error::bad_request("Set ?format= to hcl or yaml")),
     };
-    let limit = server.settings().kv_max_value_size;
+    let limit = context.settings().kv_max_value_size;
     let body = request.body(limit, Some("kv_max_value_size")).await?;
     agent_env::move_to_pool().await;
     let text = std::str::from_utf8(&body);
     let text = text.map_err(|_| Error::bad_request("The value is not UTF-8 text"))?;
     let error = check(text.strip_prefix('\u{feff}').unwrap_or(text)).err();
-    Ok(server.json(&request.params, &error))
+    Ok(context.json(&request.params, &error))
 }
 
 fn check_hcl(text: &str) -> Result<(), SyntaxError> {

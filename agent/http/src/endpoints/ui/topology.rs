@@ -6,13 +6,13 @@ use futures::future::ready;
 use serde::Serialize;
 
 use super::summary::{Summary, summaries};
+use crate::Context;
 use crate::blocking::Headers;
 use crate::endpoints::catalog::{named, unexpected};
 use crate::error::Error;
 use crate::render::read_and_render;
 use crate::request::{Params, Request};
 use crate::server::ResponseFuture;
-use crate::{Api, Server};
 use agent_state::entries::gateways::{GatewayService, INGRESS};
 use agent_state::entries::intentions::{self, Intention};
 use agent_state::topology::{Decision, Source, TopologyRequest};
@@ -21,13 +21,9 @@ use agent_state::{
 };
 
 /// `GET .../service-topology/NAME`: the upstreams and downstreams of a service.
-pub(crate) fn topology<A: Api>(
-    server: &Server<A>,
-    request: Request,
-    name: String,
-) -> ResponseFuture<'_> {
+pub(crate) fn topology(context: &Context, request: Request, name: String) -> ResponseFuture<'_> {
     let params = request.params;
-    let default_allow = server.intentions_allow_by_default();
+    let default_allow = context.intentions_allow_by_default();
     let asked = named(name, "Missing service name").and_then(|service| {
         let asked = TopologyRequest {
             ingress: is_ingress(params.get("kind"))?,
@@ -36,7 +32,7 @@ pub(crate) fn topology<A: Api>(
         };
         Ok((Query::Graph(GraphQuery::Topology(asked)), ()))
     });
-    read_and_render(server, params, asked, None, show_topology)
+    read_and_render(context, params, asked, None, show_topology)
 }
 
 /// Whether `?kind=` is an ingress gateway. The only other supported kind is the empty one.
@@ -51,8 +47,8 @@ fn is_ingress(kind: Option<&str>) -> Result<bool, Error> {
     }
 }
 
-fn show_topology<A: Api>(
-    server: &Server<A>,
+fn show_topology(
+    context: &Context,
     params: Params,
     (): (),
     answer: Answer,
@@ -60,8 +56,8 @@ fn show_topology<A: Api>(
 ) -> ResponseFuture<'_> {
     let shown = match answer {
         Answer::Graph(GraphAnswer::Topology(found)) => {
-            let view = TopologyView::of(&found, server.datacenter(), headers.is_filtered());
-            Ok(headers.add_to(server.json(&params, &view)))
+            let view = TopologyView::of(&found, context.datacenter(), headers.is_filtered());
+            Ok(headers.add_to(context.json(&params, &view)))
         }
         _ => Err(unexpected()),
     };
@@ -155,18 +151,18 @@ impl<'a> IntentionView<'a> {
 }
 
 /// `GET .../gateway-services-nodes/GATEWAY`: the services that a gateway exposes, with their addresses.
-pub(crate) fn gateway_services<A: Api>(
-    server: &Server<A>,
+pub(crate) fn gateway_services(
+    context: &Context,
     request: Request,
     name: String,
 ) -> ResponseFuture<'_> {
     let asked = named(name, "Missing gateway name")
         .map(|gateway| (Query::Graph(GraphQuery::Gateway { gateway }), ()));
-    read_and_render(server, request.params, asked, None, show_gateway_services)
+    read_and_render(context, request.params, asked, None, show_gateway_services)
 }
 
-fn show_gateway_services<A: Api>(
-    server: &Server<A>,
+fn show_gateway_services(
+    context: &Context,
     params: Params,
     (): (),
     answer: Answer,
@@ -174,12 +170,12 @@ fn show_gateway_services<A: Api>(
 ) -> ResponseFuture<'_> {
     let shown = match answer {
         Answer::Graph(GraphAnswer::Gateway(found)) => {
-            let datacenter = server.datacenter();
-            let domains = &server.settings().dns_domains;
+            let datacenter = context.datacenter();
+            let domains = &context.settings().dns_domains;
             let shown = found
                 .iter()
                 .map(|backend| behind(backend, datacenter, domains));
-            Ok(headers.add_to(server.json(&params, &shown.collect::<Vec<_>>())))
+            Ok(headers.add_to(context.json(&params, &shown.collect::<Vec<_>>())))
         }
         _ => Err(unexpected()),
     };
@@ -224,18 +220,24 @@ fn addresses(said: &GatewayService, datacenter: &str, domains: &[String]) -> Vec
 }
 
 /// `GET .../gateway-intentions/GATEWAY`: the intentions for the services that a gateway exposes.
-pub(crate) fn gateway_intentions<A: Api>(
-    server: &Server<A>,
+pub(crate) fn gateway_intentions(
+    context: &Context,
     request: Request,
     name: String,
 ) -> ResponseFuture<'_> {
     let asked = named(name, "Missing gateway name")
         .map(|gateway| (Query::Graph(GraphQuery::Intentions { gateway }), ()));
-    read_and_render(server, request.params, asked, None, show_gateway_intentions)
+    read_and_render(
+        context,
+        request.params,
+        asked,
+        None,
+        show_gateway_intentions,
+    )
 }
 
-fn show_gateway_intentions<A: Api>(
-    server: &Server<A>,
+fn show_gateway_intentions(
+    context: &Context,
     params: Params,
     (): (),
     answer: Answer,
@@ -245,7 +247,7 @@ fn show_gateway_intentions<A: Api>(
         Answer::Entries(entries) => {
             let found = intentions::all(&entries);
             let shown: Vec<_> = found.iter().map(Intention::show).collect();
-            Ok(headers.add_to(server.json(&params, &shown)))
+            Ok(headers.add_to(context.json(&params, &shown)))
         }
         _ => Err(unexpected()),
     };

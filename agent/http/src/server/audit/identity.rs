@@ -8,10 +8,9 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use crate::Api;
 use agent_acl::Permissions;
 use agent_log::audit::timestamp;
-use agent_node::{Error, ReadOptions};
+use agent_node::{Error, Node, ReadOptions};
 use agent_state::{ANONYMOUS_SECRET, AclQuery, Answer, Query};
 
 /// How long the description of a token is cached.
@@ -59,11 +58,11 @@ impl Identity {
 pub(super) struct Identities(Mutex<HashMap<Uuid, (Instant, Value)>>);
 
 impl Identities {
-    /// Looks up the token of `api`.
-    pub(super) async fn of<A: Api>(&self, api: &A) -> Identity {
-        match api.permissions().await {
+    /// Looks up the token of `node`.
+    pub(super) async fn of(&self, node: &Node) -> Identity {
+        match node.permissions().await {
             Ok(Permissions::Token(token)) => {
-                Identity::Found(self.describe(api, token.accessor()).await)
+                Identity::Found(self.describe(node, token.accessor()).await)
             }
             Ok(Permissions::Unrestricted { .. }) => Identity::Unchecked,
             Err(Error::Denied(_)) => Identity::Missing,
@@ -71,7 +70,7 @@ impl Identities {
         }
     }
 
-    async fn describe<A: Api>(&self, api: &A, accessor: Uuid) -> Value {
+    async fn describe(&self, node: &Node, accessor: Uuid) -> Value {
         let mut auth = json!({"accessor_id": accessor});
         // The agent recovery token, or one that no server could resolve.
         if accessor.is_nil() {
@@ -89,8 +88,8 @@ impl Identities {
 
         // Cache a placeholder first, so that a burst of requests reads the token only once.
         self.keep(accessor, auth.clone());
-        let query = Query::Acl(AclQuery::SecretToken(api.secret()));
-        let reply = api
+        let query = Query::Acl(AclQuery::SecretToken(node.secret()));
+        let reply = node
             .read(query, ReadOptions::stale_after(0, Duration::ZERO))
             .await;
         if let Ok(Answer::Acl(answer)) = reply.map(|reply| reply.answer)
