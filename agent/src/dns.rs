@@ -101,7 +101,7 @@ impl Api for Node {
     ) -> impl Future<Output = Result<Reply, Error>> + Send + '_ {
         let node = match reader {
             Reader::Dns if !self.has_acls() && cache.is_none() => {
-                return Either::Left(Node::read(self, query, options));
+                return Either::Left(Node::read_untyped(self, query, options));
             }
             // Look up the DNS token for each read, because a reload may change it.
             Reader::Dns => self.with_dns_token(),

@@ -344,7 +344,11 @@ pub(crate) async fn all_entries(node: &Node) -> Vec<KvEntry> {
     let query = Query::KvList {
         prefix: String::new(),
     };
-    match node.read(query, options).await.map(|reply| reply.answer) {
+    match node
+        .read_untyped(query, options)
+        .await
+        .map(|reply| reply.answer)
+    {
         Ok(Answer::KvList(entries)) => entries,
         // The caller repeats the request.
         _ => Vec::new(),

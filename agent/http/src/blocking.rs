@@ -206,7 +206,7 @@ pub(super) fn read<'s>(
 
     let has_effective = read.has_effective;
     let consistency = read.consistency();
-    let reply = context.node().read(query, read.options);
+    let reply = context.node().read_untyped(query, read.options);
     Either::Left(reply.map(move |reply| {
         let reply = reply?;
         let headers = Headers {
@@ -286,7 +286,10 @@ pub(super) async fn reply_now(
 ) -> Result<(Reply, Consistency), Error> {
     let options = options_without_wait(context, params)?;
     let consistency = options.consistency;
-    Ok((context.node().read(query, options).await?, consistency))
+    Ok((
+        context.node().read_untyped(query, options).await?,
+        consistency,
+    ))
 }
 
 fn options_without_wait(context: &Context, params: &Params) -> Result<ReadOptions, Error> {

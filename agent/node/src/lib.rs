@@ -84,6 +84,7 @@ use agent_gossip::{JoinError, Member};
 use agent_local::{Local, LocalView};
 use agent_metrics::Metrics;
 use agent_raft::Inspector;
+use agent_state::queries::{FromAnswer, TypedQuery};
 use agent_state::{AclToken, Command, Outcome, Query};
 use agent_tls::Tls;
 
@@ -378,12 +379,21 @@ impl Node {
     }
 
     /// Runs a query, on this server or through another one.
-    pub fn read(
+    pub fn read<T: FromAnswer>(
+        &self,
+        query: TypedQuery<T>,
+        options: ReadOptions,
+    ) -> impl Future<Output = Result<Reply<T>, Error>> + Send {
+        self.route().read(query, options)
+    }
+
+    /// As [`Node::read`], for code that handles any query.
+    pub fn read_untyped(
         &self,
         query: Query,
         options: ReadOptions,
     ) -> impl Future<Output = Result<Reply, Error>> + Send {
-        self.route().read(query, options)
+        self.route().read_untyped(query, options)
     }
 
     /// As [`Node::read`], but returns a [`Found`], from which the caller builds the answer. With `cache`, a read that would be

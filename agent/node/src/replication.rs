@@ -273,14 +273,14 @@ async fn copy_entries(
         },
         ..ReadOptions::default()
     };
-    let reply = primary.read(query(), options).await?;
+    let reply = primary.read_untyped(query(), options).await?;
     let wanted = query_result::entries(reply.answer)?;
     let own = query_result::entries(server.shared.load().query(&query()))?;
 
     let mut steps = steps(&wanted, &own);
     if reply.filtered {
         let read = |query: Query| async move {
-            let found = primary.read(query, ReadOptions::default()).await;
+            let found = primary.read_untyped(query, ReadOptions::default()).await;
             found.map(|reply| reply.answer)
         };
         steps = confirm_deletions(steps, read).await?;

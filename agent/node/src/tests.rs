@@ -98,7 +98,7 @@ async fn has(node: &Node, key: &str, consistency: Consistency) -> bool {
         ..ReadOptions::default()
     };
     let reply = node
-        .read(Query::KvGet { key: key.into() }, options)
+        .read_untyped(Query::KvGet { key: key.into() }, options)
         .await
         .unwrap();
     matches!(reply.answer, Answer::Kv(Some(_)))
@@ -366,7 +366,7 @@ async fn a_lock_is_released_after_the_session_ttl_and_the_lock_delay() {
     assert_eq!(client.join(&fixture.address(1)).await.unwrap(), 1);
     until("the client is in the catalog", async || {
         let query = Query::Node { node: "n9".into() };
-        let reply = a.read(query, ReadOptions::default()).await.unwrap();
+        let reply = a.read_untyped(query, ReadOptions::default()).await.unwrap();
         matches!(reply.answer, Answer::Node(Some(_)))
     })
     .await;
@@ -532,7 +532,7 @@ async fn server_only_requests_from_another_datacenter_are_refused() {
     );
     let read = a
         .for_datacenter("dc2")
-        .read(Query::Noop, ReadOptions::default())
+        .read_untyped(Query::Noop, ReadOptions::default())
         .await;
     assert_eq!(read.map(drop), Err(Error::NoPath));
     assert_eq!(put(&a.for_datacenter("dc2"), "k").await, Err(Error::NoPath));

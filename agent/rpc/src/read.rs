@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::Error;
 use agent_state::Answer;
+use agent_state::queries::FromAnswer;
 
 /// Consistency mode of a read: which servers may answer it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -45,9 +47,9 @@ impl ReadOptions {
 
 /// Result of a read, with the values of its response headers.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Reply {
+pub struct Reply<T = Answer> {
     /// The result.
-    pub answer: Answer,
+    pub answer: T,
     /// `X-Consul-Index`: never 0.
     pub index: u64,
     /// `X-Consul-KnownLeader`.
@@ -57,4 +59,23 @@ pub struct Reply {
     /// Whether ACLs removed something from the result. On the wire this is [`super::Answer::Filtered`].
     #[serde(skip)]
     pub filtered: bool,
+}
+
+impl Reply {
+    /// Converts the answer to the result type of its query.
+    ///
+    /// # Errors
+    /// [`Error::UNEXPECTED_RESPONSE`] if the answer belongs to another kind of query.
+    pub fn typed<T: FromAnswer>(self) -> Result<Reply<T>, Error> {
+        let Some(answer) = T::from_answer(self.answer) else {
+            return Err(Error::UNEXPECTED_RESPONSE);
+        };
+        Ok(Reply {
+            answer,
+            index: self.index,
+            known_leader: self.known_leader,
+            last_contact: self.last_contact,
+            filtered: self.filtered,
+        })
+    }
 }

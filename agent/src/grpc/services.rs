@@ -55,7 +55,7 @@ async fn require_any_token(node: &Node) -> Result<(), Status> {
 
 /// Reads from this server's own state, so that proxies can start while there is no leader.
 async fn read_stale(node: &Node, query: Query) -> Result<Answer, Status> {
-    let reply = node.read(query, ReadOptions::stale_after(0, Duration::ZERO));
+    let reply = node.read_untyped(query, ReadOptions::stale_after(0, Duration::ZERO));
     Ok(reply.await.map_err(Status::from)?.answer)
 }
 
@@ -102,7 +102,7 @@ async fn until_revoked(node: &Node) -> Status {
 
 /// Waits for a result newer than `index`, and advances `index`.
 async fn next_answer(node: &Node, query: &Query, index: &mut u64) -> Result<Answer, Status> {
-    let reply = node.read(query.clone(), ReadOptions::stale_after(*index, WAIT_MAX));
+    let reply = node.read_untyped(query.clone(), ReadOptions::stale_after(*index, WAIT_MAX));
     let reply = reply.await.map_err(Status::from)?;
     // Index 0 would not block.
     *index = reply.index.max(1);

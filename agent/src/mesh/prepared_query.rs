@@ -133,7 +133,9 @@ impl prepared::Reader for Recorder<'_> {
         if let Some(datacenter) = failover {
             node = node.for_datacenter(datacenter);
         }
-        let reply = node.read(query.clone(), ReadOptions::default()).await?;
+        let reply = node
+            .read_untyped(query.clone(), ReadOptions::default())
+            .await?;
         *self.visibility = Visibility::of(&reply);
         self.reads.push((node, query, reply.index));
         Ok(reply)

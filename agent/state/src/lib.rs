@@ -2,12 +2,13 @@
 //! randomness.
 //!
 //! The leader proposes a [`Command`], Raft commits it, and every server applies it with [`Store::apply`]. [`Store::query`]
-//! answers a [`Query`] from one version of the tables.
+//! answers a [`Query`] from one version of the tables. The functions in [`queries`] give each query the type of its result.
 
 pub mod encoding;
 pub mod entries;
 pub mod filter;
 pub mod name;
+pub mod queries;
 mod store;
 pub mod views;
 

@@ -176,7 +176,7 @@ impl Clients {
                     key: "first".into(),
                 };
                 while node
-                    .read(query.clone(), ReadOptions::default())
+                    .read_untyped(query.clone(), ReadOptions::default())
                     .await
                     .is_err()
                 {

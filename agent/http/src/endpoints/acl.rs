@@ -112,7 +112,7 @@ async fn read_acl(
 async fn read_acl_now(context: &Context, query: AclQuery) -> Result<AclAnswer, Error> {
     let reply = context
         .node()
-        .read(Query::Acl(query), ReadOptions::default());
+        .read_untyped(Query::Acl(query), ReadOptions::default());
     match reply.await?.answer {
         Answer::Acl(answer) => Ok(answer),
         _ => Err(unexpected()),

@@ -291,7 +291,10 @@ async fn require_whole_node(
         let query = Query::Node {
             node: node.to_owned(),
         };
-        let reply = context.node().read(query, ReadOptions::default()).await?;
+        let reply = context
+            .node()
+            .read_untyped(query, ReadOptions::default())
+            .await?;
         if let Answer::Node(Some(known)) = reply.answer
             && known
                 .id

@@ -237,7 +237,9 @@ pub(crate) async fn configuration(
 }
 
 async fn known_state(context: &Context) -> Result<Option<Map<String, Json>>, Error> {
-    let reply = context.node().read(Query::CaConfig, ReadOptions::default());
+    let reply = context
+        .node()
+        .read_untyped(Query::CaConfig, ReadOptions::default());
     match reply.await?.answer {
         Answer::CaConfig(row) => Ok(row.and_then(|row| configured(&row).state)),
         _ => Err(unexpected()),

@@ -375,7 +375,10 @@ fn may_change(context: &Context, destination: &str) -> Result<(), Error> {
 async fn entries_now(context: &Context) -> Result<Vec<Arc<ConfigEntry>>, Error> {
     let kind = intentions::KIND.to_owned();
     let query = Query::Entries { kind };
-    let reply = context.node().read(query, ReadOptions::default()).await?;
+    let reply = context
+        .node()
+        .read_untyped(query, ReadOptions::default())
+        .await?;
     match reply.answer {
         Answer::Entries(entries) => Ok(entries),
         _ => Err(unexpected()),
@@ -457,7 +460,7 @@ async fn refuse_hidden(context: &Context, destination: &str) -> Result<(), Error
     let name = destination.to_owned();
     let reply = context
         .node()
-        .read(Query::Entry { kind, name }, ReadOptions::default())
+        .read_untyped(Query::Entry { kind, name }, ReadOptions::default())
         .await?;
     if reply.filtered {
         let text = format!(

@@ -70,7 +70,7 @@ async fn unused_id(context: &Context, text: &str) -> Result<Uuid, Error> {
     };
     match context
         .node()
-        .read(query, node::ReadOptions::default())
+        .read_untyped(query, node::ReadOptions::default())
         .await?
         .answer
     {

@@ -307,7 +307,9 @@ impl Context {
         } else if route == Route::Snapshot && method == "PUT" {
             // Check before reading a possibly huge body. The leader also checks `acl:write` for each part.
             let query = Query::Acl(AclQuery::Policy(GLOBAL_MANAGEMENT));
-            self.node().read(query, ReadOptions::default()).await?;
+            self.node()
+                .read_untyped(query, ReadOptions::default())
+                .await?;
         }
         Ok(())
     }

@@ -97,7 +97,7 @@ async fn read_job(
 ) -> Result<Spec, JobError> {
     let key = format!("{folder}/{JOB}");
     let query = Query::KvGet { key: key.clone() };
-    let reply = route.read(query, ReadOptions::default()).await?;
+    let reply = route.read_untyped(query, ReadOptions::default()).await?;
     match reply.answer {
         Answer::Kv(Some(entry)) if entry.meta().session == Some(payload.session) => {
             serde_json::from_slice(entry.value()).map_err(JobError::Job)

@@ -375,7 +375,7 @@ impl Node {
             consistency: Consistency::Stale,
             ..ReadOptions::default()
         };
-        let reply = timeout(ASK_TIMEOUT, self.read(query, options)).await;
+        let reply = timeout(ASK_TIMEOUT, self.read_untyped(query, options)).await;
         Some(reply.ok()?.ok()?.answer)
     }
 }

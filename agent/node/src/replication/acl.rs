@@ -70,7 +70,9 @@ async fn replicate_acl(
         },
         ..ReadOptions::default()
     };
-    let index = primary.read(Query::Acl(AclQuery::Grants), options).await?;
+    let index = primary
+        .read_untyped(Query::Acl(AclQuery::Grants), options)
+        .await?;
     let index = index.index;
 
     // Tables that were never written have the index 1.
@@ -82,7 +84,7 @@ async fn replicate_acl(
 
     let ask = async |query| {
         primary
-            .read(Query::Acl(query), ReadOptions::default())
+            .read_untyped(Query::Acl(query), ReadOptions::default())
             .await
     };
     // Read tokens first. The roles and policies that a token refers to were written before it, so the later reads include them.

@@ -33,7 +33,7 @@ pub(super) async fn follow_primary_ca(
         wait: Duration::from_millis(left).min(WAIT_MAX),
         ..ReadOptions::default()
     };
-    let reply = primary.read(Query::CaRoots, options).await?;
+    let reply = primary.read_untyped(Query::CaRoots, options).await?;
     let roots = query_result::ca_roots(reply.answer)?;
     verified.confirm(primary, server).await?;
 

@@ -144,7 +144,11 @@ impl Route<'_> {
             consistency: Consistency::Consistent,
             ..ReadOptions::default()
         };
-        Ok(self.with(&primary).read(query, options).await?.answer)
+        Ok(self
+            .with(&primary)
+            .read_untyped(query, options)
+            .await?
+            .answer)
     }
 }
 
@@ -235,7 +239,7 @@ async fn has_other_acls(
         if own.is_empty() {
             continue;
         }
-        let found = route.read(query, ReadOptions::default()).await?;
+        let found = route.read_untyped(query, ReadOptions::default()).await?;
         if !own.is_disjoint(&replicated_ids(found.answer)) {
             return Ok(Some(false));
         }
@@ -261,7 +265,7 @@ async fn has_other_entries(route: Route<'_>, store: &Store) -> Result<bool, Erro
     if own.iter().any(is_named) {
         own.retain(is_named);
     }
-    let found = route.read(query, ReadOptions::default()).await?;
+    let found = route.read_untyped(query, ReadOptions::default()).await?;
     Ok(!found.filtered && own.is_disjoint(&entry_keys(found.answer)))
 }
 

@@ -52,7 +52,7 @@ impl<'a> Route<'a> {
             let scope = scope.without_rate_limits();
             let route = self.with(&scope);
             let mut reply = route
-                .read(health_query(&query, search.connect), options.clone())
+                .read_untyped(health_query(&query, search.connect), options.clone())
                 .await?;
             if let Answer::ServiceHealth(instances) = &mut reply.answer {
                 instances.retain(|entry| matches(&query, entry));
@@ -61,13 +61,13 @@ impl<'a> Route<'a> {
                         SearchOrigin::Node(name) => Some(name),
                         SearchOrigin::Address(address) => near::owner(
                             &route
-                                .read(Query::AddressOwners { address }, at_once.clone())
+                                .read_untyped(Query::AddressOwners { address }, at_once.clone())
                                 .await?
                                 .answer,
                         ),
                     };
                     let coordinates = route
-                        .read(Query::Coordinates, at_once.clone())
+                        .read_untyped(Query::Coordinates, at_once.clone())
                         .await?
                         .answer;
                     let ranking = from.map(|from| near::ranking(&from, &coordinates, instances));

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{Either, ready};
+use futures::future::{Either, FutureExt as _, ready};
 use tokio::time::Instant;
 
 use super::{CALL_TIMEOUT, CacheControl, read_index};
@@ -12,6 +12,7 @@ use crate::{Consistency, Error, Found, ReadOptions, Reply, Route};
 use agent_gossip::Member;
 use agent_rpc::{Answer, Call as _, Request, call};
 use agent_state::Query;
+use agent_state::queries::{FromAnswer, TypedQuery};
 
 /// Time after the start of a blocking query within which a further attempt still waits for a change. It covers the servers that
 /// refuse the query at once.
@@ -19,7 +20,17 @@ const RESUME_TIME_MAX: Duration = Duration::from_secs(1);
 
 impl<'a> Route<'a> {
     /// See [`Node::read`](crate::Node::read).
-    pub(crate) fn read(
+    pub(crate) fn read<T: FromAnswer>(
+        self,
+        query: TypedQuery<T>,
+        options: ReadOptions,
+    ) -> impl Future<Output = Result<Reply<T>, Error>> + Send {
+        self.read_untyped(query.into(), options)
+            .map(|reply| reply?.typed())
+    }
+
+    /// See [`Node::read_untyped`](crate::Node::read_untyped).
+    pub(crate) fn read_untyped(
         self,
         query: Query,
         options: ReadOptions,

@@ -111,7 +111,10 @@ async fn blocking_query_and_later_writes_fail_over_from_a_silent_server() {
     }
     let remote = other.for_datacenter("dc1");
     let query = || Query::KvGet { key: "new".into() };
-    let before = remote.read(query(), ReadOptions::default()).await.unwrap();
+    let before = remote
+        .read_untyped(query(), ReadOptions::default())
+        .await
+        .unwrap();
     connect_and_freeze(&other, &net).await;
     let wan = other.membership().wan.as_ref().unwrap();
     wan.prefer_server("dc1", net.address);
@@ -121,7 +124,7 @@ async fn blocking_query_and_later_writes_fail_over_from_a_silent_server() {
         wait: HANG * 2,
         ..ReadOptions::default()
     };
-    let reply = tokio::time::timeout(HANG, remote.read(query(), options)).await;
+    let reply = tokio::time::timeout(HANG, remote.read_untyped(query(), options)).await;
     assert!(matches!(
         reply.unwrap().unwrap().answer,
         Answer::Kv(Some(_))

@@ -121,6 +121,6 @@ async fn wait_until_applied(agent: &Node, token: &AclToken) {
     let agent = agent.clone().without_rate_limits();
     // Ignore errors: the token has been created either way.
     let _ = agent
-        .read(Query::Acl(AclQuery::Token(token.accessor)), options)
+        .read_untyped(Query::Acl(AclQuery::Token(token.accessor)), options)
         .await;
 }

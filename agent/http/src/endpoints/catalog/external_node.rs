@@ -103,7 +103,7 @@ async fn id_removal(
     };
     let Answer::NodeInfos(found) = context
         .node()
-        .read(query, ReadOptions::default())
+        .read_untyped(query, ReadOptions::default())
         .await?
         .answer
     else {

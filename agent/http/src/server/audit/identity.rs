@@ -90,7 +90,7 @@ impl Identities {
         self.keep(accessor, auth.clone());
         let query = Query::Acl(AclQuery::SecretToken(node.secret()));
         let reply = node
-            .read(query, ReadOptions::stale_after(0, Duration::ZERO))
+            .read_untyped(query, ReadOptions::stale_after(0, Duration::ZERO))
             .await;
         if let Ok(Answer::Acl(answer)) = reply.map(|reply| reply.answer)
             && let Some(token) = answer

@@ -27,7 +27,9 @@ pub(crate) async fn answer(node: &Node, request: Request) -> Result<Answer, Erro
         .without_rate_limits();
     match request {
         Request::Read(Query::CaRoots, _) => {
-            let reply = node.read(Query::CaRoots, ReadOptions::default()).await?;
+            let reply = node
+                .read_untyped(Query::CaRoots, ReadOptions::default())
+                .await?;
             Ok(Answer::Read(Box::new(reply)))
         }
         Request::SignLeaf(csr) if matches!(ca::subject_of(&csr), Some(ca::Subject::Agent(_))) => {

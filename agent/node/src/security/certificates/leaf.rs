@@ -155,7 +155,9 @@ impl LeafWatch {
             Some((roots, _)) if roots.active().is_some() => roots,
             // The server that was asked may have just started, and not know the roots yet.
             _ => {
-                let reply = route.read(Query::CaRoots, ReadOptions::default()).await?;
+                let reply = route
+                    .read_untyped(Query::CaRoots, ReadOptions::default())
+                    .await?;
                 fresh = query_result::ca_roots(reply.answer)?;
                 &fresh
             }
@@ -179,7 +181,7 @@ impl Route<'_> {
             wait,
             max_stale: None,
         };
-        let reply = self.read(Query::CaRoots, options).await?;
+        let reply = self.read_untyped(Query::CaRoots, options).await?;
         Ok((query_result::ca_roots(reply.answer)?, reply.index))
     }
 
