@@ -711,7 +711,7 @@ impl Context {
     ) -> impl Future<Output = Result<Outcome, node::Error>> + Send {
         let timer = self.shared.writes.of((&command).into());
         let started = Instant::now();
-        self.node.propose(command).inspect(move |_| {
+        self.node.write(command).inspect(move |_| {
             if let Some(timer) = timer {
                 timer.record(started.elapsed());
             }

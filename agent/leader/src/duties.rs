@@ -560,18 +560,10 @@ impl Duties {
             Some(locks) => locks.lock(&self.consensus, &self.shared, &command).await?,
             None => None,
         };
-        let stamped = Stamped {
-            unix_ms: self.env.clock.unix_ms(),
-            command,
-        };
-        self.features
-            .propose(
-                &self.consensus,
-                &self.shared,
-                stamped.encode(),
-                precondition,
-            )?
-            .await
+        let unix_ms = self.env.clock.unix_ms();
+        let command = Stamped { unix_ms, command }.encode();
+        self.features.check(&self.shared.load(), &command)?;
+        self.consensus.propose(command, precondition).await
     }
 }
 

@@ -11,8 +11,8 @@ use bytes::Bytes;
 
 use super::peers::server_addr;
 use agent_gossip::{Member, Status};
-use agent_raft::{Consensus, Error, Precondition, SharedStore};
-use agent_state::{Feature, Outcome, Stamped, Store};
+use agent_raft::Error;
+use agent_state::{Feature, Stamped, Store};
 
 /// The features that some server lacks, or may lack.
 pub struct FeatureGate(ArcSwap<Vec<Feature>>);
@@ -63,26 +63,17 @@ impl FeatureGate {
         self.supports(feature) || store.uses(feature)
     }
 
-    /// Proposes a command if all servers support it. This must be the only caller of [`Consensus::propose`]. The function is not
-    /// `async`, to keep the returned future small.
+    /// Checks that all servers support an encoded command. Call this before every
+    /// [`Consensus::propose`](agent_raft::Consensus::propose).
     ///
     /// # Errors
     /// [`Error::Refused`] if a server may lack the command's feature.
-    pub fn propose<'a>(
-        &self,
-        consensus: &'a Consensus,
-        shared: &SharedStore,
-        command: Bytes,
-        precondition: Option<Box<Precondition>>,
-    ) -> Result<impl Future<Output = Result<Outcome, Error>> + use<'a>, Error> {
+    pub fn check(&self, store: &Store, command: &Bytes) -> Result<(), Error> {
         // Usually no feature is missing, and the command need not be decoded.
-        if !self.0.load().is_empty() {
-            self.check(&shared.load(), &command)?;
+        if self.0.load().is_empty() {
+            return Ok(());
         }
-        Ok(consensus.propose(command, precondition))
-    }
 
-    fn check(&self, store: &Store, command: &Bytes) -> Result<(), Error> {
         let (stamped, write) =
             Stamped::decode_entry(command).map_err(|error| Error::Refused(error.to_string()))?;
         let needed = [stamped.command.feature(), write.map(|_| Feature::WriteIds)];

@@ -285,7 +285,7 @@ impl Driver<'_> {
     async fn write(&mut self, writes: Vec<Write>) {
         let node = self.local.node();
         let send = |write: &Write| match write.command(&node) {
-            Ok(command) => self.servers.propose(&write.token, command),
+            Ok(command) => self.servers.write(&write.token, command),
             Err(error) => Box::pin(std::future::ready(Err(error))),
         };
         let outcomes = join_all(writes.iter().map(send)).await;

@@ -97,8 +97,8 @@ pub trait Servers: Send + Sync + 'static {
         query: Query,
         options: ReadOptions,
     ) -> BoxFuture<'_, Result<Reply, rpc::Error>>;
-    /// Proposes a command with the given token, and waits until it is applied.
-    fn propose(
+    /// Writes a command with the given token, and waits until it is applied.
+    fn write(
         &self,
         token: &CatalogToken,
         command: Command,

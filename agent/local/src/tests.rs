@@ -517,7 +517,7 @@ impl Servers for TestServers {
         ready(Ok(reply)).boxed()
     }
 
-    fn propose(
+    fn write(
         &self,
         _: &CatalogToken,
         command: Command,

@@ -367,15 +367,15 @@ impl Node {
         server.acl_duty.new_initial_token(unix_ms, &*env.random)
     }
 
-    /// Proposes a command through the leader and waits until it is applied.
+    /// Sends a command to the leader, and waits until it is applied.
     ///
     /// # Errors
     /// After [`Error::Unknown`] the command may have been applied; after any other error it was not.
-    pub fn propose(
+    pub fn write(
         &self,
         command: Command,
     ) -> impl Future<Output = Result<Outcome, Error>> + Send + '_ {
-        self.route().propose(command)
+        self.route().write(command)
     }
 
     /// Runs a query, on this server or through another one.

@@ -20,4 +20,5 @@ pub(super) use operations::Operation;
 use operations::ServerRate;
 pub(super) use rate_limit_entries::follow_rate_limit_entries;
 pub(crate) use reply_memory::{ReplyMemory, ReplyShare};
+pub(crate) use reserve::PendingWrite;
 pub(super) use state_task::watch_state_size;

@@ -156,7 +156,7 @@ impl Servers for Node {
         .boxed()
     }
 
-    fn propose(
+    fn write(
         &self,
         name: &CatalogToken,
         command: Command,
@@ -170,10 +170,10 @@ impl Servers for Node {
             .tokens()
             .fallback_for_catalog(name)
             .map(|caller| (caller, command.clone()));
-        let proposal = async move {
-            match (own.propose(command).await, retry) {
+        let written = async move {
+            match (Node::write(&own, command).await, retry) {
                 (Err(Error::Denied(_)), Some((caller, command))) => {
-                    own.with_caller(caller).propose(command).await
+                    Node::write(&own.with_caller(caller), command).await
                 }
                 (outcome, _) => outcome,
             }
@@ -181,7 +181,7 @@ impl Servers for Node {
         async move {
             tokio::select! {
                 biased;
-                outcome = proposal => outcome,
+                outcome = written => outcome,
                 // Give up when the leader changes: a frozen leader never responds, and the sync can safely repeat any write.
                 () = self.inner.router.until_leader_changes() => Err(Error::Unknown(UnknownCause::LeaderLost)),
             }

@@ -293,7 +293,7 @@ async fn copy_entries(
         }
         Command::Entry(step)
     });
-    let refusal = apply_all(steps, |command| own_route.propose(command)).await?;
+    let refusal = apply_all(steps, |command| own_route.write(command)).await?;
     Ok(Position {
         index: reply.index,
         until_ms: 0,

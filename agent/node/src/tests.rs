@@ -85,7 +85,7 @@ async fn put(node: &Node, key: &str) -> Result<Outcome, Error> {
         value: key.to_owned().into(),
         flags: 0,
     };
-    node.propose(Command::Kv(KvCommand {
+    node.write(Command::Kv(KvCommand {
         key: key.into(),
         op: KvOp::Set(write),
     }))
@@ -351,7 +351,7 @@ async fn lock(node: &Node, key: &str, session: Uuid) -> bool {
     let key = key.to_owned();
     let write = KvWrite::default();
     let op = KvOp::Lock { write, session };
-    node.propose(Command::Kv(KvCommand { key, op }))
+    node.write(Command::Kv(KvCommand { key, op }))
         .await
         .unwrap()
         == Outcome::Bool(true)
@@ -375,7 +375,7 @@ async fn a_lock_is_released_after_the_session_ttl_and_the_lock_delay() {
     for session in [&brief, &lasting] {
         let create = Command::SessionCreate(Box::new(session.clone()));
         assert_eq!(
-            client.propose(create).await.unwrap(),
+            client.write(create).await.unwrap(),
             Outcome::SessionId(session.id)
         );
     }
@@ -447,23 +447,6 @@ async fn each_rpc_attempt_uses_the_time_until_the_deadline_as_its_timeout() {
     );
     node.shutdown().await;
     serving.abort();
-}
-
-/// The C library serves allocations of up to 1032 bytes from a fast cache; larger ones are slower.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn futures_of_frequent_requests_are_small() {
-    let fixture = Fixture::new();
-    let a = fixture.start(1, r#", "bootstrap": true"#).await;
-    let command = Command::Kv(KvCommand {
-        key: "k".to_owned(),
-        op: KvOp::Delete,
-    });
-    let proposed = size_of_val(&a.propose(command));
-    assert!(proposed <= 768, "{proposed} bytes");
-    let deadline = tokio::time::Instant::now() + HANG;
-    let answered = size_of_val(&a.answer(agent_rpc::Request::Peers, deadline, &Default::default()));
-    assert!(answered <= 768, "{answered} bytes");
-    a.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -7,13 +7,13 @@
 //! even because the earlier one was applied. So while any copy is unanswered, the origin trusts no response, and asks the leader
 //! to *settle* the write. That request passes no check, and no check has to know about repeats.
 
+mod commit;
 mod origin;
-mod proposal;
 mod receipts;
 mod unanswered;
 
 use bytes::Bytes;
-use futures::future::{BoxFuture, FutureExt as _, ready};
+use futures::future::BoxFuture;
 use tokio::time::Instant;
 
 use crate::limits::Operation;
@@ -28,27 +28,26 @@ use origin::WriteIds;
 pub(crate) use unanswered::Unanswered;
 
 impl<'a> Route<'a> {
-    /// See [`Node::propose`](crate::Node::propose).
-    pub(crate) fn propose(self, command: Command) -> BoxFuture<'a, Result<Outcome, Error>> {
-        let operation = || match self.local_server() {
-            Some(server) => Operation::of_write(&command, &server.shared.load()),
-            None => Operation::of_command(&command),
-        };
-        if let Err(refused) = self.check_rate_limit(operation) {
-            return ready(Err(refused)).boxed();
-        }
-
-        let unix_ms = self.router.env.clock.unix_ms();
-        let command = Stamped { unix_ms, command }.encode();
+    /// Implements [`Node::write`](crate::Node::write): applies this agent's limits, and encodes the command.
+    ///
+    /// Boxed, because the future takes 3 KB. Inline, it would be part of every long-lived task that can write.
+    pub(crate) fn write(self, command: Command) -> BoxFuture<'a, Result<Outcome, Error>> {
         Box::pin(async move {
+            self.check_rate_limit(|| match self.local_server() {
+                Some(server) => Operation::of_write(&command, &server.shared.load()),
+                None => Operation::of_command(&command),
+            })?;
+
+            let unix_ms = self.router.env.clock.unix_ms();
+            let command = Stamped { unix_ms, command }.encode();
             let concurrency = &self.router.limiter.concurrency;
             let _permit = concurrency.proposal(command.len()).ok_or(Error::Busy)?;
-            call::Propose::result(self.write(&Request::Propose(command)).await)
+            call::Propose::result(self.send_as_origin(&Request::Propose(command)).await)
         })
     }
 
-    /// Sends a request to the leader of the route's datacenter. If the request is a write, this agent becomes its origin.
-    pub(crate) async fn write(self, request: &Request) -> Result<Answer, Error> {
+    /// Sends a request to the leader of the route's datacenter. A write gets an ID, and a new one if that ID has expired.
+    pub(crate) async fn send_as_origin(self, request: &Request) -> Result<Answer, Error> {
         let deadline = Instant::now() + PROPOSE_TIMEOUT;
         let origin = &self.router.origin;
         let datacenter = &self.scope.remote_datacenter;
@@ -61,7 +60,7 @@ impl<'a> Route<'a> {
                 result => return result,
             }
         }
-        Box::pin(self.send_to_leader(request, deadline)).await
+        self.send_to_leader(request, deadline).await
     }
 
     /// Forwards a part of another agent's write to the leader or to another datacenter.
@@ -110,7 +109,7 @@ impl<'a> Route<'a> {
         let asked = self
             .with(&scope)
             .send_to_leader(&Request::WriteEra, deadline);
-        let ids = match call::WriteEra::result(Box::pin(asked).await) {
+        let ids = match call::WriteEra::result(asked.await) {
             Ok(era) => WriteIds::InEra(era),
             Err(Error::Refused(_)) => WriteIds::Unsupported,
             // The write itself has not been sent.
@@ -141,7 +140,7 @@ impl<'a> Route<'a> {
             return result;
         }
 
-        let settled = Box::pin(self.settle(id, kind, deadline)).await;
+        let settled = self.settle(id, kind, deadline).await;
         settled_result(result, settled)
     }
 

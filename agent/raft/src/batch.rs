@@ -66,17 +66,16 @@ impl ProposalBatcher {
         })
     }
 
-    /// Proposes an encoded command. Returns its outcome once it is committed and applied on this server.
-    pub(super) async fn propose(
+    /// Adds an encoded command to the next batch. The receiver gets its outcome once it is committed and applied on this server.
+    pub(super) fn enqueue(
         self: &Arc<Self>,
         command: Bytes,
         precondition: Option<Box<Precondition>>,
-    ) -> Result<Outcome, Error> {
+    ) -> oneshot::Receiver<Result<Outcome, Error>> {
         let (answer, outcome) = oneshot::channel();
         let bytes = command.len();
         self.add((command, (answer, precondition)), bytes);
-        // The sender is dropped without a response only when the runtime stops. The outcome is then unknown.
-        outcome.await.unwrap_or(Err(Error::Unknown))
+        outcome
     }
 }
 

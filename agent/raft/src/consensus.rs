@@ -601,7 +601,8 @@ impl Consensus {
         }
     }
 
-    /// Proposes an encoded command. Returns its outcome once it is committed and applied on this server.
+    /// Proposes an encoded command. Returns its outcome once it is committed and applied on this server. Every server must be able to
+    /// apply the command, so check it with the leader's `FeatureGate` first.
     ///
     /// Not cancel safe: a dropped call may still be committed.
     pub async fn propose(
@@ -615,7 +616,9 @@ impl Consensus {
         } else {
             &self.proposals
         };
-        batcher.propose(command, precondition).await
+        // The sender is dropped without a response only when the runtime stops. The outcome is then unknown.
+        let outcome = batcher.enqueue(command, precondition).await;
+        outcome.unwrap_or(Err(Error::Unknown))
     }
 
     /// Ensures that this server is the leader and that its state machine holds every write that was acknowledged before

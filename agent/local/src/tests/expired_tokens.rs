@@ -16,13 +16,13 @@ impl Servers for Denying {
         self.1.read(token, query, options)
     }
 
-    fn propose(
+    fn write(
         &self,
         token: &CatalogToken,
         mut command: Command,
     ) -> BoxFuture<'_, Result<Outcome, RpcError>> {
         if *token != CatalogToken::Explicit(Secret(self.0.into())) {
-            return self.1.propose(token, command);
+            return self.1.write(token, command);
         }
         let rules = agent_acl::TokenRules {
             accessor: uuid::Uuid::nil(),

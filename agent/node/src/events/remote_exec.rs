@@ -151,7 +151,7 @@ impl JobRun<'_> {
         });
         let deadline = Instant::now() + RETRY_TIME_MAX;
         loop {
-            match self.route.propose(command.clone()).await {
+            match self.route.write(command.clone()).await {
                 Ok(Outcome::Bool(true)) => return Ok(()),
                 Ok(_) => return Err(JobError::NoSession(key)),
                 Err(error) if matches!(error, Error::Denied(_)) || Instant::now() >= deadline => {

@@ -168,7 +168,7 @@ impl Server {
             }
         }
 
-        self.propose_own(Command::Noop, None, deadline).await?;
+        self.commit_own(Command::Noop, None, deadline).await?;
         // The checkpoint is missing only if this server was paused for longer than checkpoints are kept.
         let index = self.shared.checkpoint_index().ok_or(Error::Busy)?;
         let (hashes, _) = self.hashes_at(index, status, deadline).await;

@@ -154,8 +154,8 @@ async fn follow_history(server: &Server, others: &Others) -> bool {
     drop(store);
 
     let command = Command::Revisions(Box::new(step));
-    let proposed = server.propose_own(command, None, Instant::now() + PROPOSE_TIMEOUT);
-    proposed.await.is_ok()
+    let committed = server.commit_own(command, None, Instant::now() + PROPOSE_TIMEOUT);
+    committed.await.is_ok()
 }
 
 async fn warn(server: &Server, warned: &mut Option<Instant>) {

@@ -79,7 +79,7 @@ async fn replicate_acl(
     if index > 1 && server.shared.load().acl().reset_index() == 0 {
         // Store the anonymous token: with empty ACL tables, any caller could bootstrap ACLs after this datacenter is promoted.
         let step = AclCommand::set_token(Box::new(AclToken::anonymous()), 0);
-        own_route.propose(Command::Acl(step)).await?;
+        own_route.write(Command::Acl(step)).await?;
     }
 
     let ask = async |query| {
@@ -116,7 +116,7 @@ async fn replicate_acl(
         tracing::debug!(target: "acl", "replication: {step:?}");
         Command::Acl(step)
     });
-    let omission = apply_all(steps, |command| own_route.propose(command)).await?;
+    let omission = apply_all(steps, |command| own_route.write(command)).await?;
     let position = Position {
         index,
         until_ms: 0,

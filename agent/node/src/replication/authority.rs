@@ -55,8 +55,8 @@ pub(super) async fn follow_primary_ca(
                 obtain_intermediate(server, primary, &roots, kind).await?
             }
         };
-        let proposed = server.propose_own(Command::Ca(step), None, deadline);
-        if proposed.await? == Outcome::Bool(true) {
+        let committed = server.commit_own(Command::Ca(step), None, deadline);
+        if committed.await? == Outcome::Bool(true) {
             tracing::info!(target: "connect", "the CA now uses the primary datacenter's roots");
         }
     }

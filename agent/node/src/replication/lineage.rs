@@ -68,7 +68,7 @@ impl VerifiedPrimary {
             .map_or(is_supported, |known| *known != found)
         {
             let command = Command::SetPrimary(Box::new(found));
-            server.propose_own(command, None, deadline).await?;
+            server.commit_own(command, None, deadline).await?;
         }
         Ok(verified)
     }
@@ -116,7 +116,7 @@ impl Route<'_> {
         }
         let (found, _) = self.identify_primary().await?;
         let command = Command::SetPrimary(Box::new(found));
-        self.propose(command).await.map(drop)
+        self.write(command).await.map(drop)
     }
 
     /// The lineage of the primary datacenter's current cluster, and one of its servers.

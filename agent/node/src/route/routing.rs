@@ -175,7 +175,7 @@ impl<'a> Route<'a> {
     pub(crate) fn call_leader(self, request: Request) -> BoxFuture<'a, Result<Answer, Error>> {
         Box::pin(async move {
             self.check_rate_limit(|| Operation::of_request(&request))?;
-            self.write(&request).await
+            self.send_as_origin(&request).await
         })
     }
 
@@ -185,9 +185,10 @@ impl<'a> Route<'a> {
         request: &Request,
         deadline: Instant,
     ) -> Result<Answer, Error> {
-        // The futures for other servers are boxed, to keep the future of a write on the leader small.
         if let Some(datacenter) = &self.scope.remote_datacenter {
-            return Box::pin(self.ask_datacenter(datacenter, || request.clone(), deadline)).await;
+            return self
+                .ask_datacenter(datacenter, || request.clone(), deadline)
+                .await;
         }
 
         self.fetch_primary_token_for(request).await;
@@ -196,7 +197,7 @@ impl<'a> Route<'a> {
                 Some(server) if server.leads() => {
                     self.ask_own_server(server, request, deadline).await
                 }
-                _ => Box::pin(self.ask_leader(request, deadline)).await,
+                _ => self.ask_leader(request, deadline).await,
             }
         };
         self.router.retry_while_leaderless(deadline, attempt).await

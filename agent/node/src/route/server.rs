@@ -266,11 +266,11 @@ impl Server {
             request => (request, None),
         };
         let Request::Propose(command) = request else {
-            // Boxed, to keep the future of a proposal small.
+            // Boxed, because these 3.6 KB would almost double the future of every write.
             return Box::pin(self.answer_call(request, write, route, deadline)).await;
         };
-        let proposed = self.propose(&route.scope.caller, command.clone(), write, deadline);
-        Response(proposed.await.map(Answer::Applied))
+        let outcome = self.commit(&route.scope.caller, command.clone(), write, deadline);
+        Response(outcome.await.map(Answer::Applied))
     }
 
     /// As [`Server::answer_as_leader`], for a request that is not a proposal.
@@ -310,19 +310,15 @@ impl Server {
             Request::SignLeaf(csr) => self.sign_leaf(csr).await,
             Request::SignIntermediate(csr) => self.sign_intermediate(csr).await,
             Request::SetCa(update) => self.set_ca(update, write, deadline).await,
+            // Boxed, because a login takes 12 KB, and the next largest request 3.6 KB.
             Request::Login(login) => Box::pin(self.login(login, write, deadline)).await,
             Request::Oidc(request) => Box::pin(self.oidc(request, write, deadline)).await,
-            Request::VerifyState => Box::pin(self.compare_states(deadline))
-                .await
-                .map(Answer::StateReport),
-            Request::VerifyFiles => {
-                let report = Box::pin(self.verify_all_files(deadline)).await;
-                Ok(Answer::FileReport(report))
-            }
+            Request::VerifyState => self.compare_states(deadline).await.map(Answer::StateReport),
+            Request::VerifyFiles => Ok(Answer::FileReport(self.verify_all_files(deadline).await)),
             Request::StateUsage { is_detailed } => {
                 let usage = self.quota.usage(&self.shared.load());
                 if *is_detailed || usage.is_near_quota() {
-                    Box::pin(self.detailed_usage(&route.scope.caller)).await
+                    self.detailed_usage(&route.scope.caller).await
                 } else {
                     Ok(usage)
                 }

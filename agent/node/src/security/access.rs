@@ -53,8 +53,8 @@ pub(crate) struct Authorizer {
     resolve_time: Timer,
 }
 
-/// Result of the check of a command.
-pub(crate) enum Admitted {
+/// Result of the authorization of a command.
+pub(crate) enum Authorized {
     /// Propose this command.
     Command(Bytes),
     /// Propose this ACL bootstrap, and delete the reset file when it has succeeded.
@@ -337,7 +337,7 @@ impl Server {
     }
 
     /// Checks the caller's permissions for a command, and whether the command is valid.
-    pub(crate) fn admit(&self, caller: &Caller, bytes: Bytes) -> Result<Admitted, Error> {
+    pub(crate) fn authorize(&self, caller: &Caller, bytes: Bytes) -> Result<Authorized, Error> {
         // ACLs are disabled here, but the request comes from an agent that has them enabled. Refuse it. Otherwise any caller
         // could create a token that becomes valid when ACLs are enabled.
         if self.authorizer.is_none()
@@ -351,7 +351,7 @@ impl Server {
         }
 
         let (Some(authorizer), Caller::Token(_)) = (&self.authorizer, caller) else {
-            return Ok(Admitted::Command(bytes));
+            return Ok(Authorized::Command(bytes));
         };
         let store = self.shared.load();
         let permissions = self.timed_permissions(&store, caller)?;
@@ -359,32 +359,32 @@ impl Server {
         let mut stamped = stamped.map_err(|error| Error::Refused(error.to_string()))?;
         match permissions.authorize(&store, &mut stamped.command)? {
             Decision::Propose => {}
-            Decision::ProposeChanged => return Ok(Admitted::Command(stamped.encode())),
-            Decision::Respond(outcome) => return Ok(Admitted::Refused(outcome)),
+            Decision::ProposeChanged => return Ok(Authorized::Command(stamped.encode())),
+            Decision::Respond(outcome) => return Ok(Authorized::Refused(outcome)),
         }
 
         let Command::Acl(step) = &mut stamped.command else {
-            return Ok(Admitted::Command(bytes));
+            return Ok(Authorized::Command(bytes));
         };
         if let Some(text) = authorizer.invalid(&store, step) {
             let code = agent_state::Refusal::InvalidAcl;
-            return Ok(Admitted::Refused(Outcome::Error { code, text }.into()));
+            return Ok(Authorized::Refused(Outcome::Error { code, text }.into()));
         }
         if let AclCommand::Bootstrap { reset, .. } = step {
             *reset = authorizer.reset_index();
             if ![0, *reset].contains(&store.acl().reset_index()) {
-                return Ok(Admitted::Refused(store.acl().bootstrap_refusal().into()));
+                return Ok(Authorized::Refused(store.acl().bootstrap_refusal().into()));
             }
-            return Ok(Admitted::Bootstrap(stamped.encode()));
+            return Ok(Authorized::Bootstrap(stamped.encode()));
         }
         if let AclCommand::DeleteTokens(accessors) = step
             && let Some(why) = self.acl_duty.refuse_deletion(store.acl(), accessors)
         {
             let code = agent_state::Refusal::InvalidAcl;
             let text = why.to_owned();
-            return Ok(Admitted::Refused(Outcome::Error { code, text }.into()));
+            return Ok(Authorized::Refused(Outcome::Error { code, text }.into()));
         }
-        Ok(Admitted::Command(bytes))
+        Ok(Authorized::Command(bytes))
     }
 
     /// Filters the outcome of a write by the caller's permissions. If the token has since expired or been deleted, all rows are

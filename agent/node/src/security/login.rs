@@ -146,7 +146,7 @@ impl Server {
         if let Some(why) = agent_acl::invalid_step(&step, token.created_ms) {
             return Err(refused(method, why));
         }
-        self.propose_acl(step, write, deadline).await?;
+        self.commit_acl(step, write, deadline).await?;
         let stored = self.shared.load().acl().token(&token.accessor);
         Ok(self.login_response(stored.map_or(token, Arc::unwrap_or_clone)))
     }
@@ -192,21 +192,18 @@ impl Server {
                 "Permission denied: token wasn't created via login".into(),
             ));
         }
-        self.propose_acl(AclCommand::DeleteTokens(vec![accessor]), write, deadline)
+        self.commit_acl(AclCommand::DeleteTokens(vec![accessor]), write, deadline)
             .await
     }
 
-    /// Proposes an ACL command with the server's own permissions.
-    async fn propose_acl(
+    /// Commits an ACL command with the server's own permissions.
+    async fn commit_acl(
         &self,
         step: AclCommand,
         write: Option<WriteId>,
         deadline: Instant,
     ) -> Result<(), Error> {
-        match self
-            .propose_own(Command::Acl(step), write, deadline)
-            .await?
-        {
+        match self.commit_own(Command::Acl(step), write, deadline).await? {
             Outcome::Error { text, .. } => Err(Error::Refused(text)),
             Outcome::Done => Ok(()),
             Outcome::Bool(_)

@@ -39,7 +39,7 @@ async fn write(node: &Node, name: &str) -> Result<Outcome, Error> {
         json: format!(r#"{{"Kind":"{KIND}","Name":"{name}"}}"#),
         ..ConfigEntry::default()
     });
-    node.propose(Command::CheckedEntry(ConfigEntryCommand::Set {
+    node.write(Command::CheckedEntry(ConfigEntryCommand::Set {
         entry,
         cas: None,
     }))
@@ -63,10 +63,7 @@ async fn restore(node: &Node, saved: &Store) {
             crc32c,
         },
     ] {
-        assert_eq!(
-            node.propose(Command::Restore(step)).await,
-            Ok(Outcome::Done)
-        );
+        assert_eq!(node.write(Command::Restore(step)).await, Ok(Outcome::Done));
     }
 }
 

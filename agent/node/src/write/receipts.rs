@@ -2,7 +2,7 @@
 
 use tokio::time::Instant;
 
-use super::proposal::undo_outcome;
+use super::commit::undo_outcome;
 use crate::{Caller, Error, Server};
 use agent_rpc::{Answer, Response, WriteKind};
 use agent_state::{Command, Feature, Outcome, Receipt, WriteCommand, WriteId, WriteStatus};
@@ -35,7 +35,7 @@ impl Server {
         // Only the log can order the cancellation and a copy that is still on its way.
         if self.shared.load().write_status(id) == WriteStatus::Open {
             let cancel = Command::Writes(WriteCommand::Cancel(id));
-            self.propose_own(cancel, None, deadline).await?;
+            self.commit_own(cancel, None, deadline).await?;
         }
 
         match self.shared.load().write_status(id) {

@@ -298,8 +298,8 @@ impl Server {
 
             let CaCommand::Set { roots, .. } = &step;
             let after = roots.first().map(|root| root.id.clone());
-            let proposed = self.propose_own(Command::Ca(step), write, deadline);
-            if proposed.await? != Outcome::Bool(true) {
+            let committed = self.commit_own(Command::Ca(step), write, deadline);
+            if committed.await? != Outcome::Bool(true) {
                 continue;
             }
 
