@@ -11,6 +11,7 @@ mod answer;
 pub mod diagnosis;
 pub mod events;
 mod health;
+mod leader;
 mod limits;
 mod list_watch;
 mod listen;
@@ -364,7 +365,10 @@ impl Node {
         let server = self.server()?;
         let env = &self.inner.env;
         let unix_ms = env.clock.unix_ms();
-        server.acl_duty.new_initial_token(unix_ms, &*env.random)
+        server
+            .leader
+            .acl_duty
+            .new_initial_token(unix_ms, &*env.random)
     }
 
     /// Sends a command to the leader, and waits until it is applied.

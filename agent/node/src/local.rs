@@ -70,7 +70,7 @@ impl Node {
         self.limiter().rates.reload(config);
         if let Some(server) = &self.inner.server {
             server.state_limits.store(config.state.clone().into());
-            server.quota.due.notify_one();
+            server.leader.quota.due.notify_one();
         }
         local.set_meta(
             own_row(config, self.membership().id)

@@ -152,12 +152,7 @@ pub(crate) async fn replicate_from_primary(
     let datacenter = &server.config.primary_datacenter;
     let mut position = Position::default();
     let mut last_problem = None;
-    let report = |problem: Option<ReplicationProblem>| {
-        server.replication_problems.send_modify(|all| {
-            all.remove(&what);
-            all.extend(problem.map(|problem| (what, problem)));
-        });
-    };
+    let report = |problem| server.leader.set_replication_problem(what, problem);
     let mut last_token = None;
     let mut restores = server.shared.watch_restores();
     loop {

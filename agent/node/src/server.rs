@@ -1,10 +1,11 @@
-//! The state that only a server has. Its methods are in the modules of their topics, such as `route/server.rs`.
+//! The state that only a server has. Its methods are in the modules of their topics, such as `route/server.rs` and `leader.rs`.
 
 use std::sync::Arc;
 
 use tokio::sync::watch;
 use uuid::Uuid;
 
+use super::leader::Leader;
 use super::list_watch::WatchedLists;
 use super::{Membership, Phase, WriteTimers, health, limits, route, security};
 use agent_config::Config;
@@ -13,8 +14,6 @@ use agent_data_dir::takeover::plan::Plan;
 use agent_data_dir::takeover::probe::{self, Responder};
 use agent_data_dir::takeover::progress::Progress;
 use agent_env::Env;
-use agent_leader::autopilot::Stability;
-use agent_leader::{AclDuty, PendingCoordinates, SessionTimers};
 use agent_metrics::Metrics;
 use agent_raft::transport::Pool;
 use agent_raft::{Consensus, SharedStore};
@@ -29,14 +28,8 @@ pub(crate) struct Server {
     pub(super) shared: Arc<SharedStore>,
     /// The quota and history settings of the last configuration.
     pub(super) state_limits: arc_swap::ArcSwap<agent_config::StateLimits>,
-    /// The timers of session TTLs. Used only while this server is the leader.
-    pub(super) timers: Arc<SessionTimers>,
-    /// Network coordinates that the leader has not written yet.
-    pub(super) coordinates: Arc<PendingCoordinates>,
-    /// Health of the servers. Tracked only while this server is the leader.
-    pub(super) stability: Arc<parking_lot::Mutex<Stability>>,
-    /// Rate limit of certificate signing requests. Used only while this server is the leader.
-    pub(super) csr_limit: agent_ca::CsrLimit,
+    /// The state that is used only while this server leads.
+    pub(super) leader: Leader,
     pub(super) phase: watch::Receiver<Phase>,
     /// Number of requests of other nodes that are in progress.
     pub(super) in_flight: std::sync::atomic::AtomicUsize,
@@ -48,30 +41,14 @@ pub(crate) struct Server {
     pub(super) held_snapshots: route::snapshot::HeldSnapshots,
     /// ACL checks; `None` if ACLs are disabled.
     pub(super) authorizer: Option<security::access::Authorizer>,
-    /// The row locks of writes in flight; `None` if ACLs are disabled.
-    pub(super) row_locks: Option<Arc<agent_leader::RowLocks>>,
-    /// The leader's ACL token maintenance.
-    pub(super) acl_duty: Arc<AclDuty>,
-    /// The features that commands may use.
-    pub(super) features: Arc<agent_leader::FeatureGate>,
-    /// Durations of the leader's work.
-    pub(super) timings: Arc<agent_leader::Timings>,
     /// Durations of the writes that client agents send.
     pub(super) write_timers: WriteTimers,
-    /// Status of ACL replication, while this server leads.
-    pub(super) acl_replication: parking_lot::Mutex<agent_acl::replication::ReplicationStatus>,
-    /// Problems of the replication from the primary datacenter, while this server leads.
-    pub(super) replication_problems: watch::Sender<agent_rpc::ReplicationProblems>,
-    /// Logins with auth methods, while this server leads.
-    pub(super) logins: security::login::Logins,
     /// Reads that this server answers as a follower.
     pub(super) read_indexes: Arc<route::ReadIndexes>,
     /// Requests that wait until this server has their token.
     pub(super) unknown_tokens: route::UnknownTokens,
     /// Ends blocking queries when this server is cut off from the leader.
     pub(super) leaderless_since: route::LeaderlessSince,
-    /// The size of the state, while this server leads.
-    pub(super) quota: limits::quota::StateQuota,
     /// Differences between the states of the servers.
     pub(super) state_check: health::state_check::StateCheck,
     pub(super) has_replaced_consul: bool,
@@ -97,27 +74,16 @@ impl Server {
             rpc_pool: rpc_pool.clone(),
             state_limits: arc_swap::ArcSwap::from_pointee(config.state.clone()),
             phase,
-            timers: Arc::default(),
-            coordinates: Arc::default(),
-            stability: Arc::default(),
-            csr_limit: agent_ca::CsrLimit::default(),
+            leader: Leader::new(config, metrics),
             in_flight: Default::default(),
             reply_memory: limits::ReplyMemory::default(),
             watched_lists: WatchedLists::new(metrics),
             held_snapshots: Default::default(),
             authorizer: security::access::Authorizer::new(config, env, metrics),
-            row_locks: config.acl.enabled.then(Arc::default),
-            acl_duty: AclDuty::new(&config.acl, config.acl_replication()),
-            features: Arc::default(),
-            timings: Arc::new(agent_leader::Timings::new(metrics)),
             write_timers: WriteTimers::new(metrics),
-            acl_replication: Default::default(),
-            replication_problems: watch::Sender::default(),
-            logins: Default::default(),
             read_indexes: Default::default(),
             unknown_tokens: Default::default(),
             leaderless_since: Default::default(),
-            quota: Default::default(),
             state_check: Default::default(),
         })
     }

@@ -40,14 +40,13 @@ use crate::security::access::policy::{EffectivePolicy, INTENTION_POLICY_TAG, POL
 use agent_config::{AclReplication, Bootstrap, Config};
 use agent_env::Env;
 use agent_gossip::{self, Gossip, Tags};
-use agent_leader::Duties;
 use agent_local::Local;
 use agent_metrics::Metrics;
 use agent_raft::SharedStore;
 use agent_raft::transport::{self, Pool, Purpose, VersionRange, Versions};
 use agent_raft::{self, AddressBook, Consensus};
 use agent_rpc::Replicated;
-use agent_state::{Autopilot, Feature, Store};
+use agent_state::{Feature, Store};
 use agent_tls::Tls;
 
 mod healing;
@@ -448,32 +447,7 @@ impl Node {
         };
         self.spawn(formation.run());
 
-        let duties = Duties {
-            env: env.clone(),
-            gossip: membership.lan.clone(),
-            consensus: server.consensus.clone(),
-            shared: server.shared.clone(),
-            datacenter: config.datacenter.clone(),
-            name: config.node_name.clone(),
-            bootstrap: config.bootstrap == Bootstrap::Alone,
-            autopilot: autopilot(config),
-            // A secondary writes no bootstrap config entries, because replication would delete them again.
-            entries: if config.is_secondary() {
-                Vec::new()
-            } else {
-                config.config_entries.clone()
-            },
-            stability: server.stability.clone(),
-            timers: server.timers.clone(),
-            coordinates: server.coordinates.clone(),
-            connect: config.connect.clone(),
-            is_secondary: config.is_secondary(),
-            acl: server.acl_duty.clone(),
-            features: server.features.clone(),
-            row_locks: server.row_locks.clone(),
-            timings: server.timings.clone(),
-        };
-        self.spawn_timer(duties.run());
+        self.spawn_timer(server.duties().run());
 
         self.spawn(watch_disk(server.clone()));
         self.spawn(check_states(server.clone()));
@@ -619,19 +593,6 @@ fn raft_options(config: &Config, node_id: Uuid) -> agent_raft::Options {
                 address: config.rpc_advertise(),
             }),
         ..defaults
-    }
-}
-
-/// The autopilot configuration that the first leader writes into the state.
-fn autopilot(config: &Config) -> Autopilot {
-    let settings = config.autopilot;
-    Autopilot {
-        cleanup_dead_servers: settings.cleanup_dead_servers,
-        last_contact_threshold: settings.last_contact_threshold,
-        max_trailing_logs: settings.max_trailing_logs,
-        min_quorum: settings.min_quorum,
-        server_stabilization_time: settings.server_stabilization_time,
-        ..Autopilot::default()
     }
 }
 

@@ -191,17 +191,24 @@ impl Server {
             .permissions(store, caller)
             .ok()
             .and_then(|permissions| permissions.accessor());
-        let quota = self.quota.measured.lock().usage.quota_bytes.unwrap_or(0);
-        let mut reserve = self.quota.reserve.lock();
+        let quota = self
+            .leader
+            .quota
+            .measured
+            .lock()
+            .usage
+            .quota_bytes
+            .unwrap_or(0);
+        let mut reserve = self.leader.quota.reserve.lock();
         reserve.admit(&rows, token, quota, Instant::now(), || self.shared.load())
     }
 
     /// The usage, with the largest prefixes and services that the caller may read.
     pub(crate) async fn detailed_usage(&self, caller: &Caller) -> Result<StateUsage, Error> {
-        let mut last = self.quota.detailed.lock().await;
+        let mut last = self.leader.quota.detailed.lock().await;
         let store = self.shared.load();
         let permissions = self.permissions(&store, caller)?;
-        let mut usage = self.quota.usage(&store);
+        let mut usage = self.leader.quota.usage(&store);
         let is_current = |(at, old): &&(Instant, StateUsage)| {
             at.elapsed() < LARGEST_AGE_MAX && old.bytes.abs_diff(usage.bytes) <= usage.bytes / 100
         };
@@ -209,7 +216,7 @@ impl Server {
         let found = match last.as_ref().filter(is_current) {
             Some((_, found)) => found.clone(),
             None => {
-                let first = self.quota.measured.lock().indexes.front().copied();
+                let first = self.leader.quota.measured.lock().indexes.front().copied();
                 let (at, since) = first.unwrap_or((Instant::now(), store.state_index()));
                 let found = self.env.threads.pooled(async move {
                     agent_env::move_to_pool().await;
@@ -248,7 +255,7 @@ impl Server {
 
     /// The quota gauges, which only the leader reports.
     pub(crate) fn quota_gauges(&self) -> Vec<Gauge> {
-        let usage = self.quota.usage(&self.shared.load());
+        let usage = self.leader.quota.usage(&self.shared.load());
         let mut gauges = vec![("state.bytes", usage.bytes as f64)];
         if let Some(quota) = usage.quota_bytes {
             gauges.push(("state.quota_bytes", quota as f64));

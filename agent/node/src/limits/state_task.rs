@@ -67,7 +67,7 @@ pub(crate) async fn watch_state_size(server: Arc<Server>, router: Arc<Router>) {
         tokio::select! {
             biased;
             is_running = roles.roles_changed() => if !is_running { return },
-            () = server.quota.due.notified(), if interval.is_some() => {}
+            () = server.leader.quota.due.notified(), if interval.is_some() => {}
             () = sleep(interval.unwrap_or_default()), if interval.is_some() => {}
         }
     }
@@ -91,7 +91,10 @@ async fn measure(server: &Arc<Server>, others: &Others) -> Duration {
         agent_env::move_to_pool().await;
         let started = Instant::now();
         let setting = server.state_limits.load().quota;
-        (server.quota).measure(&server.shared.load(), setting, server.cluster(), memory);
+        server
+            .leader
+            .quota
+            .measure(&server.shared.load(), setting, server.cluster(), memory);
         started.elapsed() * PAUSE_FACTOR
     });
     measured.await
@@ -123,7 +126,12 @@ async fn ask_others(route: Route<'_>, server: &Server, others: &mut Others) -> b
 async fn follow_history(server: &Server, others: &Others) -> bool {
     let store = server.shared.load();
     let status = server.consensus.status();
-    let quota = server.quota.usage(&store).quota_bytes.unwrap_or(u64::MAX);
+    let quota = server
+        .leader
+        .quota
+        .usage(&store)
+        .quota_bytes
+        .unwrap_or(u64::MAX);
     let wanted = server.state_limits.load().history.clone();
     let wanted = wanted.map(|settings| RevisionSettings {
         max_bytes: settings.max_bytes.min(quota / HISTORY_FRACTION),
@@ -133,7 +141,7 @@ async fn follow_history(server: &Server, others: &Others) -> bool {
     let current = store.revision_settings();
     let mut peers = status.peers.iter().filter(|(id, _)| **id != status.id);
     let may_change = match (&wanted, current) {
-        (Some(_), None) => server.features.supports(Feature::Revisions),
+        (Some(_), None) => server.leader.features.supports(Feature::Revisions),
         // Disable the history only if all servers agree, so that one misconfigured server cannot delete it as the leader.
         (None, Some(_)) => {
             peers.all(|(id, _)| others.get(id).is_some_and(|limits| !limits.has_history))
@@ -161,7 +169,11 @@ async fn follow_history(server: &Server, others: &Others) -> bool {
 async fn warn(server: &Server, warned: &mut Option<Instant>) {
     let is_due = warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL);
     if is_due
-        && server.quota.usage(&server.shared.load()).is_near_quota()
+        && server
+            .leader
+            .quota
+            .usage(&server.shared.load())
+            .is_near_quota()
         && let Ok(usage) = server.detailed_usage(&Caller::Agent).await
     {
         *warned = Some(Instant::now());

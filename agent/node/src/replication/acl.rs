@@ -32,23 +32,25 @@ pub(super) async fn copy_acl(
 
     let copied = replicate_acl(server, own_route, primary, last_index).await;
     let now_ms = server.env.clock.unix_ms();
-    server.update_replication_status(|status| match &copied {
-        Err(problem)
-        | Ok((
-            Position {
-                omission: Some(problem),
-                ..
-            },
-            _,
-        )) => {
-            status.error_ms = Some(now_ms);
-            status.error = problem.to_string();
-        }
-        Ok((_, indexes)) => {
-            (status.policies, status.roles, status.tokens) = *indexes;
-            status.success_ms = Some(now_ms);
-        }
-    });
+    server
+        .leader
+        .update_acl_replication(|status| match &copied {
+            Err(problem)
+            | Ok((
+                Position {
+                    omission: Some(problem),
+                    ..
+                },
+                _,
+            )) => {
+                status.error_ms = Some(now_ms);
+                status.error = problem.to_string();
+            }
+            Ok((_, indexes)) => {
+                (status.policies, status.roles, status.tokens) = *indexes;
+                status.success_ms = Some(now_ms);
+            }
+        });
     copied.map(|(position, _)| position)
 }
 
@@ -156,11 +158,6 @@ impl Server {
             .is_some_and(|authorizer| authorizer.resolves_in_primary(self.shared.load().acl()))
     }
 
-    fn update_replication_status(&self, change: impl FnOnce(&mut ReplicationStatus)) {
-        let mut status = self.acl_replication.lock();
-        change(&mut status);
-    }
-
     /// Answers [`Request::ReplicationStatus`].
     pub(crate) fn acl_replication_status(&self) -> ReplicationStatus {
         let config = &self.config;
@@ -169,7 +166,7 @@ impl Server {
         } else {
             String::new()
         };
-        let status = self.acl_replication.lock();
+        let status = self.leader.acl_replication();
         let is_without_tokens = self.resolves_in_primary();
         ReplicationStatus {
             enabled: config.copies_tokens() || is_without_tokens,
@@ -179,7 +176,7 @@ impl Server {
             } else {
                 status.tokens
             },
-            ..status.clone()
+            ..status
         }
     }
 

@@ -62,7 +62,7 @@ impl VerifiedPrimary {
         if is_new && has_replicated_data(route, &store) {
             return Err(ReplicationProblem::NewPrimary(member.addr));
         }
-        let is_supported = server.features.supports(Feature::Primary);
+        let is_supported = server.leader.features.supports(Feature::Primary);
         if store
             .primary()
             .map_or(is_supported, |known| *known != found)

@@ -12,7 +12,6 @@ use super::cut_off::leaderless_time_max;
 use crate::{
     Caller, Consistency, Error, Found, PeerRef, Phase, RaftServer, ReadOptions, Route, Server,
 };
-use agent_leader::autopilot::ClusterHealth;
 use agent_raft as raft;
 use agent_rpc::{Answer, Request, Response};
 use agent_state::{Query, WriteId};
@@ -300,11 +299,8 @@ impl Server {
                 self.renew_session(&route.scope.caller, *id, deadline).await
             }
             Request::UpdateCoordinate(name, coordinate) => {
-                if self.coordinates.update(name, **coordinate) {
-                    Ok(Answer::Done)
-                } else {
-                    Err(Error::Busy)
-                }
+                let queued = self.leader.update_coordinate(name, **coordinate);
+                queued.map(|()| Answer::Done)
             }
             Request::Health => Ok(Answer::Health(self.health(&status))),
             Request::SignLeaf(csr) => self.sign_leaf(csr).await,
@@ -316,7 +312,7 @@ impl Server {
             Request::VerifyState => self.compare_states(deadline).await.map(Answer::StateReport),
             Request::VerifyFiles => Ok(Answer::FileReport(self.verify_all_files(deadline).await)),
             Request::StateUsage { is_detailed } => {
-                let usage = self.quota.usage(&self.shared.load());
+                let usage = self.leader.quota.usage(&self.shared.load());
                 if *is_detailed || usage.is_near_quota() {
                     self.detailed_usage(&route.scope.caller).await
                 } else {
@@ -333,7 +329,7 @@ impl Server {
                 .await
                 .map(|()| Answer::Done),
             Request::ReplicationProblems => Ok(Answer::ReplicationProblems(
-                self.replication_problems.borrow().clone(),
+                self.leader.replication_problems(),
             )),
             Request::ReplicationStatus => Ok(Answer::ReplicationStatus(Box::new(
                 self.acl_replication_status(),
@@ -344,17 +340,6 @@ impl Server {
         })
     }
 
-    pub(crate) fn health(&self, status: &raft::Status) -> ClusterHealth {
-        let store = self.shared.load();
-        let config = store.autopilot().cloned().unwrap_or_default();
-        self.stability.lock().update(
-            status,
-            &self.membership.servers_and_peers(status),
-            &config,
-            self.env.clock.unix_ms(),
-        )
-    }
-
     async fn renew_session(
         &self,
         caller: &Caller,
@@ -362,16 +347,17 @@ impl Server {
         deadline: Instant,
     ) -> Result<Answer, Error> {
         self.linearize(false, deadline).await?;
-        let were_running = self.timers.are_running();
+        let timers = &self.leader.session_timers;
+        let were_running = timers.are_running();
         let store = self.shared.load();
         let known = store.session(&id);
         if let Some(session) = &known {
             self.permissions(&store, caller)?
                 .check(|token| token.check_session(session))?;
         }
-        let renewed = known.filter(|session| self.timers.renew(session, Instant::now()));
+        let renewed = known.filter(|session| timers.renew(session, Instant::now()));
         // If the session timers were not running, make the caller retry rather than treat its session as lost.
-        if renewed.is_none() && !(were_running && self.timers.are_running()) {
+        if renewed.is_none() && !(were_running && timers.are_running()) {
             return Err(Error::NoLeader);
         }
         Ok(Answer::Session(renewed))

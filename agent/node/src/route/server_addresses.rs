@@ -61,7 +61,7 @@ pub(crate) async fn follow_servers(router: Arc<Router>, addresses: AddressBook) 
             let status = server.consensus.status();
             addresses.store(Arc::new(address_book(&members, &status.peers)));
             // Update the servers' features here, because a new leader needs them before its periodic leader duties have run once.
-            server.features.follow(&members, &status);
+            server.leader.features.follow(&members, &status);
         }
         let changes = alive.update(&members);
         for address in changes.gone {

@@ -378,7 +378,7 @@ impl Server {
             return Ok(Authorized::Bootstrap(stamped.encode()));
         }
         if let AclCommand::DeleteTokens(accessors) = step
-            && let Some(why) = self.acl_duty.refuse_deletion(store.acl(), accessors)
+            && let Some(why) = self.leader.acl_duty.refuse_deletion(store.acl(), accessors)
         {
             let code = agent_state::Refusal::InvalidAcl;
             let text = why.to_owned();

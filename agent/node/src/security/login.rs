@@ -64,7 +64,7 @@ impl Server {
         if let Some(why) = login.invalid() {
             return Err(Error::Refused(why));
         }
-        let _permit = self.logins.permit()?;
+        let _permit = self.leader.logins.permit()?;
         self.up_to_date(deadline).await?;
         let method = method(&self.shared.load(), &login.method)?;
         let settings = settings(&method)?;
@@ -97,7 +97,11 @@ impl Server {
             }
             AuthMethodConfig::Jwt(jwt) => {
                 let unix_s = self.env.clock.unix_ms() / 1000;
-                let claims = self.logins.verify(&https, jwt, bearer, unix_s).await?;
+                let claims = self
+                    .leader
+                    .logins
+                    .verify(&https, jwt, bearer, unix_s)
+                    .await?;
                 Ok(identity_of(&claims, jwt)?)
             }
             AuthMethodConfig::Oidc(_) => Err(VerifyError::NeedsBrowser),

@@ -81,7 +81,7 @@ pub(crate) fn info(node: &Node) -> BTreeMap<String, Block> {
             let formats = formats.map(|(name, versions)| (name, versions.to_string()));
             // Not in Consul. The operator reads it before it changes the servers' image.
             blocks.insert("formats".to_owned(), formats.collect());
-            let usage = server.quota.usage(&server.shared.load());
+            let usage = server.leader.quota.usage(&server.shared.load());
             if let Some(quota) = usage.quota_bytes
                 && server.leads()
             {

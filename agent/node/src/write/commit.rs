@@ -139,7 +139,7 @@ impl Admission<'_> {
 
     /// Waits for the initial management token: a caller that sees the first node in the catalog may expect it to work.
     async fn wait_for_initial_token(&self) {
-        let acl_duty = &self.server.acl_duty;
+        let acl_duty = &self.server.leader.acl_duty;
         if !acl_duty.is_settled() && *self.caller != Caller::Agent && self.server.leads() {
             let limit = self.deadline.min(Instant::now() + INITIAL_TOKEN_TIME_MAX);
             let _ = timeout_at(limit, acl_duty.settled()).await;
@@ -157,7 +157,7 @@ impl Admission<'_> {
     /// Locks the rows on which the authorization of the command depends.
     async fn lock_rows(&self) -> Result<Option<Box<Precondition>>, Error> {
         let server = self.server;
-        let Some(locks) = &server.row_locks else {
+        let Some(locks) = &server.leader.row_locks else {
             return Ok(None);
         };
         // KV permissions depend only on the key, so the most frequent write needs no row lock.
@@ -228,7 +228,10 @@ impl Admission<'_> {
     /// Counts the command against the state quota. While the quota is full, a command that needs room must fit into the reserve.
     async fn check_quota(&self) -> Result<PendingWrite, Error> {
         let server = self.server;
-        let is_full = server.quota.note(&server.shared.load(), &self.command);
+        let is_full = server
+            .leader
+            .quota
+            .note(&server.shared.load(), &self.command);
         if !is_full {
             return Ok(PendingWrite::default());
         }
@@ -281,7 +284,7 @@ impl Admission<'_> {
 
         if let Some(id) = self.id {
             // An older server has joined since the origin asked. The origin asks again.
-            if !server.features.allows(&store, Feature::WriteIds) {
+            if !server.leader.features.allows(&store, Feature::WriteIds) {
                 return Err(Error::ExpiredWrite);
             }
             self.command = Stamped::identify(&self.command, id);
@@ -292,7 +295,7 @@ impl Admission<'_> {
     /// Refuses a command that would stop an older server.
     fn check_features(&self) -> Result<(), Error> {
         let store = self.server.shared.load();
-        Ok(self.server.features.check(&store, &self.command)?)
+        Ok(self.server.leader.features.check(&store, &self.command)?)
     }
 }
 

@@ -16,7 +16,7 @@ impl Server {
         }
 
         let store = self.shared.load();
-        if !self.features.allows(&store, Feature::WriteIds) {
+        if !self.leader.features.allows(&store, Feature::WriteIds) {
             let why = "a server in this cluster runs a version without write IDs";
             return Err(Error::Refused(why.to_owned()));
         }

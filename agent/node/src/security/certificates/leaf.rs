@@ -234,7 +234,7 @@ impl Server {
             matches!(&subject, Some(ca::Subject::Service(name)) if has_ingress_entry(&store, name));
 
         let settings = ca::current(&store)?;
-        let _permit = self.csr_limit.acquire(&settings).await?;
+        let _permit = self.leader.csr_limit.acquire(&settings).await?;
         let by = (env.clock.unix_ms(), env.random.next_u64());
         let csr = csr.to_vec();
         let signed = run_blocking(env.disk.wants_threads(), move || {
@@ -256,7 +256,7 @@ impl Server {
         }
         let store = self.shared.load();
         let settings = ca::current(&store)?;
-        let _permit = self.csr_limit.acquire(&settings).await?;
+        let _permit = self.leader.csr_limit.acquire(&settings).await?;
         let env = &self.env;
         let by = (env.clock.unix_ms(), env.random.next_u64());
         let csr = csr.to_vec();

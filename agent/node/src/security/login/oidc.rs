@@ -43,7 +43,7 @@ impl Server {
                 if let Some(why) = start.invalid() {
                     return Err(Error::Refused(why));
                 }
-                let _permit = self.logins.permit()?;
+                let _permit = self.leader.logins.permit()?;
                 let (method, oidc) = self.oidc_method(&start.method, deadline).await?;
                 if !oidc.allows_redirect(&start.redirect_uri) {
                     let uri = &start.redirect_uri;
@@ -53,7 +53,10 @@ impl Server {
                     return Err(refused(&method, why));
                 }
                 let https = HttpsClient::new(self, deadline);
-                let url = self.logins.begin(&https, &oidc, start, &*self.env.random);
+                let url = self
+                    .leader
+                    .logins
+                    .begin(&https, &oidc, start, &*self.env.random);
                 let url = within(deadline, url).await;
                 let url = url.map_err(|why| refused(&method, why))?;
                 Ok(Answer::OidcLoginPage(url))
@@ -62,11 +65,12 @@ impl Server {
                 if let Some(why) = callback.invalid() {
                     return Err(Error::Refused(why));
                 }
-                let _permit = self.logins.permit()?;
+                let _permit = self.leader.logins.permit()?;
                 let (method, oidc) = self.oidc_method(&callback.method, deadline).await?;
-                let pending = self.logins.pending.take(callback, Instant::now());
+                let pending = self.leader.logins.pending.take(callback, Instant::now());
                 let pending = pending.map_err(|why| refused(&method, why))?;
                 let found = self
+                    .leader
                     .logins
                     .complete(&oidc, callback, &pending, self, deadline);
                 let identity = within(deadline, found).await;
