@@ -32,7 +32,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// The gRPC server, for any number of listeners.
 pub(crate) struct Server {
     node: Node,
-    dns: Arc<dns::Server<Node>>,
+    dns: Arc<dns::Server>,
     mesh: Arc<ControlPlane>,
     usage: Usage,
     shutdown: CancellationToken,
@@ -42,7 +42,7 @@ impl Server {
     /// Creates a server that does not listen yet.
     pub(crate) fn new(
         node: Node,
-        dns: Arc<dns::Server<Node>>,
+        dns: Arc<dns::Server>,
         metrics: Arc<Metrics>,
         shutdown: CancellationToken,
     ) -> Arc<Self> {

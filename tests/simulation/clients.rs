@@ -7,7 +7,7 @@ use std::time::Duration;
 use agent::node::{Consistency, Node, ReadOptions};
 use agent_client::{KvPair, KvPut};
 use agent_env::{Random as _, SeededRandom};
-use agent_state::{Answer, KvEntry, Query};
+use agent_state::{KvEntry, queries};
 use futures::future::join_all;
 use tokio::task::spawn_local;
 use tokio::time::sleep;
@@ -341,16 +341,9 @@ pub(crate) async fn all_entries(node: &Node) -> Vec<KvEntry> {
         consistency: Consistency::Stale,
         ..ReadOptions::default()
     };
-    let query = Query::KvList {
-        prefix: String::new(),
-    };
-    match node
-        .read_untyped(query, options)
-        .await
-        .map(|reply| reply.answer)
-    {
-        Ok(Answer::KvList(entries)) => entries,
+    match node.read(queries::kv_list(String::new()), options).await {
+        Ok(reply) => reply.answer,
         // The caller repeats the request.
-        _ => Vec::new(),
+        Err(_) => Vec::new(),
     }
 }

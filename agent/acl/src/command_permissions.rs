@@ -12,9 +12,9 @@ use super::{
 };
 use agent_state::entries::{self, ConfigEntry, intentions};
 use agent_state::{
-    AclCommand, Answer, CatalogVerb, Command, ConfigEntryCommand, Deregister, KvCommand, KvOp,
-    KvRead, Outcome, PreparedQueryCommand, Query, RevisedTable, RevisionCommand, RowVersion, Scope,
-    Session, Stamped, Store, TxnError, TxnOp, Undo, VirtualIpCommand,
+    AclCommand, CatalogVerb, Command, ConfigEntryCommand, Deregister, KvCommand, KvOp, KvRead,
+    Outcome, PreparedQueryCommand, RevisedTable, RevisionCommand, RowVersion, Scope, Session,
+    Stamped, Store, TxnError, TxnOp, Undo, VirtualIpCommand, queries,
 };
 
 use Access::{Read, Write};
@@ -235,10 +235,7 @@ impl ResolvedToken {
             return Ok(());
         }
 
-        let kind = intentions::KIND.to_owned();
-        let Answer::Entries(known) = store.query(&Query::Entries { kind }) else {
-            return Ok(());
-        };
+        let known = store.read(&queries::entries(intentions::KIND.to_owned()));
         let known = intentions::all(&known);
         let mut taken = known.iter().filter(|old| {
             !old.id().is_empty()

@@ -284,8 +284,7 @@ pub fn is_of_primary(step: &AclCommand, local: impl Fn(&Uuid) -> bool) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use agent_state::{AclAnswer, AclMethod};
-    use agent_state::{AclGrants, AclQuery, Answer, Command, Outcome, Query, Stamped, Store};
+    use agent_state::{AclGrants, AclMethod, Command, Outcome, Stamped, Store, queries};
 
     const NOW: u64 = 1000;
 
@@ -304,24 +303,10 @@ mod tests {
     }
 
     fn rows(store: &Store) -> Rows {
-        let ask = |query| match store.query(&Query::Acl(query)) {
-            Answer::Acl(answer) => answer,
-            other => panic!("{other:?}"),
-        };
-        let policies = ask(AclQuery::Policies);
-        let roles = ask(AclQuery::Roles(None));
-        let tokens = ask(AclQuery::Tokens(Default::default()));
-        match (policies, roles, tokens) {
-            (
-                AclAnswer::Policies(policies),
-                AclAnswer::Roles(roles, _),
-                AclAnswer::Tokens(tokens, _),
-            ) => Rows {
-                policies,
-                roles,
-                tokens,
-            },
-            other => panic!("{other:?}"),
+        Rows {
+            policies: store.read(&queries::acl_policies()).rows,
+            roles: store.read(&queries::acl_roles(None)).rows,
+            tokens: store.read(&queries::acl_tokens(Default::default())).rows,
         }
     }
 

@@ -10,8 +10,7 @@ use uuid::Uuid;
 use agent_config::Config;
 use agent_gossip::{Member, MemberList, Status};
 use agent_state::{
-    Answer, Check, CheckStatus, Command, Deregister, Node, Query, Register, SERF_HEALTH, Service,
-    Store,
+    Check, CheckStatus, Command, Deregister, Node, Register, SERF_HEALTH, Service, Store, queries,
 };
 pub use queue::Queue;
 
@@ -50,11 +49,10 @@ fn change_of(
     store: &Store,
 ) -> Option<NodeChange> {
     if members.named(name).next().is_none() {
-        let node = name.to_owned();
         // Only a node-level check shows that the node had an agent. A service check with the same ID does not.
         let had_agent = serf_health(store, name).is_some_and(|check| check.service_id.is_empty());
-        return match store.query(&Query::Node { node }) {
-            Answer::Node(Some(row)) if had_agent => Some(deregister(&row.node, "reaped")),
+        return match store.read(&queries::node(name.to_owned())) {
+            Some(row) if had_agent => Some(deregister(&row.node, "reaped")),
             _ => None,
         };
     }
@@ -88,12 +86,8 @@ fn is_gossip_node(store: &Store, node: &str) -> bool {
 }
 
 fn serf_health(store: &Store, node: &str) -> Option<Arc<Check>> {
-    let Answer::Checks(checks) = store.query(&Query::NodeChecks {
-        node: node.to_owned(),
-    }) else {
-        return None;
-    };
-    checks
+    store
+        .read(&queries::node_checks(node.to_owned()))
         .into_iter()
         .find(|check| check.check_id == SERF_HEALTH)
 }
@@ -106,11 +100,7 @@ fn register(
 ) -> Option<NodeChange> {
     let service = service_row(member);
     let check = check_row(member, health);
-    let Answer::Node(known) = store.query(&Query::Node {
-        node: member.name.clone(),
-    }) else {
-        return None;
-    };
+    let known = store.read(&queries::node(member.name.clone()));
     let known_health = serf_health(store, &member.name).map(|check| check.status);
 
     if let Some(former) = known
@@ -122,15 +112,10 @@ fn register(
     }
 
     let node = node_row(member, datacenter, known.as_deref());
-    let known_service = match store.query(&Query::NodeServices {
-        node: member.name.clone(),
-    }) {
-        Answer::NodeServices(Some(services)) => {
-            let found = services.services.into_iter().find(|s| s.id == CONSUL);
-            found.filter(|found| service.is_some() || found.is_of_server())
-        }
-        _ => None,
-    };
+    let known_service = store
+        .read(&queries::node_services(member.name.clone()))
+        .and_then(|found| found.services.into_iter().find(|row| row.id == CONSUL))
+        .filter(|found| service.is_some() || found.is_of_server());
 
     let is_known = known.is_some();
     let same_node = known.is_some_and(|known| {
@@ -196,10 +181,7 @@ fn release_name(former: &Node, member: &Member) -> NodeChange {
 /// Marks the catalog node of a member that gossip does not list, and that has failed its probes. `None` if the node is marked
 /// already, or if the catalog has another ID or address than the probes used.
 fn failure_of_missing(member: &Member, store: &Store) -> Option<NodeChange> {
-    let node = member.name.clone();
-    let Answer::Node(Some(row)) = store.query(&Query::Node { node }) else {
-        return None;
-    };
+    let row = store.read(&queries::node(member.name.clone()))?;
     let was_probed = row.id == Some(member.id) && row.address == member.addr.ip().to_string();
     if !was_probed || serf_health(store, &member.name)?.status == CheckStatus::Critical {
         return None;

@@ -11,7 +11,7 @@ use super::{CatalogToken, Cause, Local, Refusal, Servers};
 use agent_config::service_definition::CheckDefinition;
 use agent_env::with_jitter;
 use agent_rpc::{ReadOptions, Reply};
-use agent_state::{Answer, CheckStatus, Query};
+use agent_state::{CheckStatus, NodeInfo, Query};
 
 /// Maximum duration of a blocking query.
 const WAIT: Duration = Duration::from_secs(60);
@@ -77,7 +77,8 @@ pub(super) async fn follow(local: &Local, check: &Arc<CheckDefinition>, node: &s
         while let Some(token) = next.take() {
             let reply = servers
                 .read(&token, query.clone(), ReadOptions::default())
-                .await;
+                .await
+                .and_then(Reply::typed);
             has_leader = !reply
                 .as_ref()
                 .is_err_and(|error| Refusal::from(error).cause == Cause::Unavailable);
@@ -141,11 +142,12 @@ pub(super) async fn follow(local: &Local, check: &Arc<CheckDefinition>, node: &s
 }
 
 /// Status and output of the alias; `None` if ACLs may have hidden its target.
-fn health(reply: &Reply, node: &str, service: &str) -> Option<(CheckStatus, String)> {
-    let Answer::NodeInfos(found) = &reply.answer else {
-        return None;
-    };
-    match found.first() {
+fn health(
+    reply: &Reply<Vec<NodeInfo>>,
+    node: &str,
+    service: &str,
+) -> Option<(CheckStatus, String)> {
+    match reply.answer.first() {
         Some(info) if service.is_empty() || info.services.iter().any(|row| row.id == service) => {
             let checks = info.checks.iter().map(|check| &**check);
             Some(worst(checks.filter(|check| {

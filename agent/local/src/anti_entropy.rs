@@ -12,8 +12,8 @@ use super::sync::{Inventory, Pacing, Plan, Write};
 use super::{CatalogToken, Cause, Local, MemberPeriod, Refusal, Servers, SyncReport};
 use agent_env::{Backoff, with_jitter};
 use agent_gossip::interval_factor;
-use agent_rpc::{Error, ReadOptions};
-use agent_state::{Answer, Query};
+use agent_rpc::{Error, ReadOptions, Reply};
+use agent_state::{NodeInfo, queries};
 
 /// Base interval between full syncs in a small cluster. Jitter of up to the same length is added.
 const INTERVAL: Duration = Duration::from_secs(60);
@@ -206,23 +206,15 @@ impl Driver<'_> {
 
     /// Reads the node's rows from the leader, because a stale read could lack an already confirmed write.
     async fn read(&self) -> Result<Inventory, Error> {
-        let node = self.local.node().node.clone();
-        let read = |query| {
-            self.servers
-                .read(&CatalogToken::Agent, query, ReadOptions::default())
-        };
-        let reply = match read(Query::NodeInventory { node: node.clone() }).await {
-            // Servers before 0.5.0 do not know that query.
-            Err(Error::Refused(_)) => read(Query::NodeInfos { node: Some(node) }).await?,
-            reply => reply?,
-        };
-        match reply.answer {
-            Answer::NodeInfos(mut found) => Ok(Inventory {
-                found: found.pop(),
-                is_complete: !reply.filtered,
-            }),
-            _ => Err(Error::UNEXPECTED_RESPONSE),
-        }
+        let query = queries::node_inventory(self.local.node().node.clone());
+        let read = self
+            .servers
+            .read(&CatalogToken::Agent, query.into(), ReadOptions::default());
+        let mut reply: Reply<Vec<NodeInfo>> = read.await?.typed()?;
+        Ok(Inventory {
+            found: reply.answer.pop(),
+            is_complete: !reply.filtered,
+        })
     }
 
     /// Processes the result of a read that began at `started`, and schedules the next one. A refused read does not block writes.

@@ -20,7 +20,6 @@ mod membership;
 pub mod pod;
 pub mod prepared;
 mod proxies;
-mod query_result;
 pub mod recent_events;
 mod replication;
 mod requests;

@@ -6,7 +6,8 @@ pub mod near;
 use regex_lite::Captures;
 
 use agent_state::filter::pattern;
-use agent_state::{CheckStatus, PreparedQuery, Query, QueryFailover, ServiceHealth};
+use agent_state::queries::{self, TypedQuery};
+use agent_state::{CheckStatus, PreparedQuery, QueryFailover, ServiceHealth};
 use agent_types::duration;
 pub use execute::{AgentGrant, Authority, Outcome, Reader, definition, execute};
 
@@ -195,22 +196,12 @@ fn failover(settings: &QueryFailover, others: &[String]) -> Vec<String> {
 
 /// Builds the health query that returns the candidate instances of a prepared query. These are the service's own instances, or
 /// its mesh endpoints if the prepared query or the request asks for them.
-pub(crate) fn health_query(query: &PreparedQuery, connect: bool) -> Query {
+pub(crate) fn health_query(query: &PreparedQuery, connect: bool) -> TypedQuery<Vec<ServiceHealth>> {
     let service = query.service.service.clone();
-    let tags = Vec::new();
-    let passing = false;
     if connect || query.service.connect {
-        Query::MeshHealth {
-            service,
-            tags,
-            passing,
-        }
+        queries::mesh_health(service, Vec::new(), false)
     } else {
-        Query::ServiceHealth {
-            service,
-            tags,
-            passing,
-        }
+        queries::service_health(service, Vec::new(), false)
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::{AgentTokens, Caller, Route, Router, Scope};
 use crate::LimitedBy;
-use crate::{Error, ReadOptions, Server, query_result};
+use crate::{Error, ReadOptions, Server};
 use agent_rpc::{Replicated, ReplicationProblem};
 
 mod acl;
@@ -19,7 +19,8 @@ use authority::follow_primary_ca;
 use lineage::VerifiedPrimary;
 
 use agent_env::with_jitter;
-use agent_state::{Answer, Command, ConfigEntry, ConfigEntryCommand, Outcome, Query, name};
+use agent_state::queries::{self, TypedQuery};
+use agent_state::{Command, ConfigEntry, ConfigEntryCommand, Outcome, name};
 
 /// Timeout of the blocking query in the primary datacenter. Entries are compared again after it.
 const WAIT_MAX: Duration = Duration::from_secs(60);
@@ -64,18 +65,16 @@ fn steps(primary: &[Arc<ConfigEntry>], own: &[Arc<ConfigEntry>]) -> Vec<ConfigEn
 
 /// Reads each entry that is about to be deleted from the primary, and keeps the deletion only if the entry is really absent
 /// there. An entry that is missing from a list may only be hidden by ACLs.
-async fn confirm_deletions<F: Future<Output = Result<Answer, Error>>>(
+async fn confirm_deletions<F: Future<Output = Result<Option<Arc<ConfigEntry>>, Error>>>(
     steps: Vec<ConfigEntryCommand>,
-    mut read: impl FnMut(Query) -> F,
+    mut read: impl FnMut(TypedQuery<Option<Arc<ConfigEntry>>>) -> F,
 ) -> Result<Vec<ConfigEntryCommand>, Error> {
     let mut confirmed = Vec::new();
     for step in steps {
         if let ConfigEntryCommand::Delete { kind, name, .. } = &step {
-            let kind = kind.clone();
-            let name = name.clone();
-            match read(Query::Entry { kind, name }).await {
-                Ok(Answer::Entries(found)) if found.is_empty() => {}
-                Ok(_) | Err(Error::Denied(_)) => continue,
+            match read(queries::entry(kind.clone(), name.clone())).await {
+                Ok(None) => {}
+                Ok(Some(_)) | Err(Error::Denied(_)) => continue,
                 Err(error) => return Err(error),
             }
         }
@@ -255,9 +254,7 @@ async fn copy_entries(
     last_index: u64,
 ) -> Result<Position, ReplicationProblem> {
     let verified = VerifiedPrimary::new(primary, server).await?;
-    let query = || Query::Entries {
-        kind: String::new(),
-    };
+    let query = queries::entries(String::new());
     // Read from the leader: a server that has just started has no entries yet, and all local ones would be removed.
     let options = ReadOptions {
         min_index: last_index,
@@ -268,14 +265,13 @@ async fn copy_entries(
         },
         ..ReadOptions::default()
     };
-    let reply = primary.read_untyped(query(), options).await?;
-    let wanted = query_result::entries(reply.answer)?;
-    let own = query_result::entries(server.shared.load().query(&query()))?;
+    let reply = primary.read(query.clone(), options).await?;
+    let own = server.shared.load().read(&query);
 
-    let mut steps = steps(&wanted, &own);
+    let mut steps = steps(&reply.answer, &own);
     if reply.filtered {
-        let read = |query: Query| async move {
-            let found = primary.read_untyped(query, ReadOptions::default()).await;
+        let read = |query| async move {
+            let found = primary.read(query, ReadOptions::default()).await;
             found.map(|reply| reply.answer)
         };
         steps = confirm_deletions(steps, read).await?;
@@ -301,7 +297,7 @@ mod tests {
     use std::future::ready;
 
     use super::*;
-    use agent_state::Refusal;
+    use agent_state::{Query, Refusal};
 
     fn entry(kind: &str, name: &str, json: &str) -> Arc<ConfigEntry> {
         Arc::new(ConfigEntry {
@@ -381,11 +377,9 @@ mod tests {
         let own = ["gone", "hidden", "back"].map(|name| entry("k", name, "1"));
         let visible = [entry("k", "new", "1")];
         let confirmed = confirm_deletions(steps(&visible, &own), |query| {
-            ready(match query {
-                Query::Entry { name, .. } if name == "gone" => Ok(Answer::Entries(Vec::new())),
-                Query::Entry { name, .. } if name == "back" => {
-                    Ok(Answer::Entries(own[2..].to_vec()))
-                }
+            ready(match query.query() {
+                Query::Entry { name, .. } if name == "gone" => Ok(None),
+                Query::Entry { name, .. } if name == "back" => Ok(Some(own[2].clone())),
                 _ => Err(Error::Denied("Permission denied".into())),
             })
         });

@@ -11,7 +11,7 @@ use agent_config::testing::load_text;
 use agent_gossip::Status;
 use agent_raft::Role;
 use agent_raft::transport;
-use agent_state::{Answer, Command, KvCommand, KvOp, KvWrite, Outcome, Query, Session};
+use agent_state::{Command, KvCommand, KvOp, KvWrite, Outcome, Query, Session, queries};
 
 mod connections;
 mod pools;
@@ -98,10 +98,10 @@ async fn has(node: &Node, key: &str, consistency: Consistency) -> bool {
         ..ReadOptions::default()
     };
     let reply = node
-        .read_untyped(Query::KvGet { key: key.into() }, options)
+        .read(queries::kv_get(key.into()), options)
         .await
         .unwrap();
-    matches!(reply.answer, Answer::Kv(Some(_)))
+    reply.answer.is_some()
 }
 
 async fn voters(node: &Node, n: usize) {
@@ -365,9 +365,9 @@ async fn a_lock_is_released_after_the_session_ttl_and_the_lock_delay() {
     let client = fixture.start(9, "").await;
     assert_eq!(client.join(&fixture.address(1)).await.unwrap(), 1);
     until("the client is in the catalog", async || {
-        let query = Query::Node { node: "n9".into() };
-        let reply = a.read_untyped(query, ReadOptions::default()).await.unwrap();
-        matches!(reply.answer, Answer::Node(Some(_)))
+        let query = queries::node("n9".into());
+        let reply = a.read(query, ReadOptions::default()).await.unwrap();
+        reply.answer.is_some()
     })
     .await;
     let brief = session(1, "n9", "100ms");
@@ -515,7 +515,7 @@ async fn server_only_requests_from_another_datacenter_are_refused() {
     );
     let read = a
         .for_datacenter("dc2")
-        .read_untyped(Query::Noop, ReadOptions::default())
+        .read(queries::noop(), ReadOptions::default())
         .await;
     assert_eq!(read.map(drop), Err(Error::NoPath));
     assert_eq!(put(&a.for_datacenter("dc2"), "k").await, Err(Error::NoPath));

@@ -61,6 +61,19 @@ pub struct Reply<T = Answer> {
     pub filtered: bool,
 }
 
+impl<T> Reply<T> {
+    /// The same reply with a converted answer.
+    pub fn map<U>(self, convert: impl FnOnce(T) -> U) -> Reply<U> {
+        Reply {
+            answer: convert(self.answer),
+            index: self.index,
+            known_leader: self.known_leader,
+            last_contact: self.last_contact,
+            filtered: self.filtered,
+        }
+    }
+}
+
 impl Reply {
     /// Converts the answer to the result type of its query.
     ///

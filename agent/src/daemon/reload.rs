@@ -43,7 +43,7 @@ struct Inner {
     /// The watches of the configuration, once the API is served.
     watches: OnceLock<Watches>,
     /// The DNS server, once it is served.
-    dns: OnceLock<Arc<dns::Server<Node>>>,
+    dns: OnceLock<Arc<dns::Server>>,
 }
 
 /// Loads and validates the configuration that the command line describes.
@@ -120,7 +120,7 @@ impl Reloader {
     }
 
     /// Sets the DNS server that applies reloaded settings.
-    pub(super) fn attach_dns(&self, dns: Arc<dns::Server<Node>>) {
+    pub(super) fn attach_dns(&self, dns: Arc<dns::Server>) {
         self.inner
             .dns
             .get_or_init(|| dns)

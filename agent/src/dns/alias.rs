@@ -8,7 +8,6 @@ use futures::{StreamExt as _, stream};
 use hickory_proto::op::Query as Question;
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 
-use super::Api;
 use super::answer::{Content, Group};
 use super::lookup::Lookup;
 use super::name::ParsedName;
@@ -56,8 +55,8 @@ pub(super) fn has_aliases(content: &Content, kind: RecordType) -> bool {
 }
 
 /// Adds the addresses of host names. Names of the cluster are looked up in the state, others by the recursors.
-pub(super) async fn follow<A: Api>(
-    lookup: &Lookup<A>,
+pub(super) async fn follow(
+    lookup: &Lookup,
     recursors: &Recursors,
     groups: &mut [Group],
     kind: RecordType,
@@ -104,8 +103,8 @@ pub(super) async fn follow<A: Api>(
 }
 
 /// Resolves one name. Returns its records and the next name in the CNAME chain.
-async fn resolve<A: Api>(
-    lookup: &Lookup<A>,
+async fn resolve(
+    lookup: &Lookup,
     recursors: &Recursors,
     name: &Name,
     kind: RecordType,

@@ -1,31 +1,32 @@
 //! Looks up the answer to a question in the state.
 
 mod prepared_query;
+mod read;
 
 use std::net::IpAddr;
-use std::time::Duration;
 
 use hickory_proto::op::{Query as Question, ResponseCode};
 use hickory_proto::rr::{Name, RecordType};
 
 use super::answer::{Basis, Content, Group, RecordBuilder, is_healthy, select_port};
 use super::name::{Domains, NameTarget};
-use super::{Api, Reader};
 use crate::config::Dns;
-use crate::node::CacheControl;
-use crate::rpc::{self, Consistency, ReadOptions, Reply};
+use crate::node::Node;
+use crate::rpc;
 use agent_env::{Env, Random as _, SeededRandom};
-use agent_node::translate;
+use agent_state::ServiceHealth;
 use agent_state::entries::gateways::{API, GatewayService};
-use agent_state::{Answer, Query, ServiceHealth};
+use agent_state::queries::{self, AddressOwners, TypedQuery};
 use agent_types::Secret;
+
+pub(super) use read::Reader;
 
 /// Name of the service under which servers are registered.
 const SERVER_SERVICE: &str = "consul";
 
 /// Looks up names in the configured domains.
-pub(super) struct Lookup<A> {
-    pub(super) api: A,
+pub(super) struct Lookup {
+    pub(super) node: Node,
     /// The identity whose ACL permissions apply to the answers.
     pub(super) reader: Reader,
     pub(super) env: Env,
@@ -37,7 +38,7 @@ pub(super) struct Lookup<A> {
     pub(super) local_datacenter: String,
 }
 
-impl<A: Api> Lookup<A> {
+impl Lookup {
     /// Answers a question for a name in one of the domains. `client` is the client's address.
     pub(super) async fn look_up(
         &self,
@@ -90,15 +91,15 @@ impl<A: Api> Lookup<A> {
             NameTarget::Apex => builder.found(Vec::new()),
             NameTarget::Node(node) => {
                 // Only the more expensive `NodeServices` query can find a node by its ID.
-                let query = if uuid::Uuid::try_parse(&node).is_ok() {
-                    Query::NodeServices { node }
+                let found = if uuid::Uuid::try_parse(&node).is_ok() {
+                    let services = self.read(queries::node_services(node)).await?.answer;
+                    services.map(|found| found.node)
                 } else {
-                    Query::Node { node }
+                    self.read(queries::node(node)).await?.answer
                 };
-                match self.read(query).await?.answer {
-                    Answer::Node(Some(node)) => builder.node(&node),
-                    Answer::NodeServices(Some(found)) => builder.node(&found.node),
-                    _ => builder.nx_domain(),
+                match found {
+                    Some(node) => builder.node(&node),
+                    None => builder.nx_domain(),
                 }
             }
             NameTarget::UdpService(name) => {
@@ -126,32 +127,27 @@ impl<A: Api> Lookup<A> {
                 // Do not cache the answer if `a_record_limit` is set, because the selected records then depend on their order.
                 let is_unlimited = self.settings.a_record_limit == 0;
                 let index = if is_unlimited { index } else { None };
-                let basis = index.map(|index| Basis { query, index });
+                let basis = index.map(|index| Basis {
+                    query: query.into(),
+                    index,
+                });
                 Content { basis, ..content }
             }
             NameTarget::Connect(service) => {
-                let query = Query::MeshHealth {
-                    service: service.clone(),
-                    tags: Vec::new(),
-                    passing: false,
-                };
+                let query = queries::mesh_health(service.clone(), Vec::new(), false);
                 builder.service(&service, &self.instances(query).await?.0)
             }
             NameTarget::Ingress(service) => {
-                let query = Query::IngressHealth {
-                    service: service.clone(),
-                    tags: Vec::new(),
-                    passing: false,
-                };
+                let query = queries::ingress_health(service.clone(), Vec::new(), false);
                 builder.service(&service, &self.instances(query).await?.0)
             }
             NameTarget::ApiGateway(service) => {
                 builder.service(&service, &Box::pin(self.api_gateways(&service)).await?)
             }
             NameTarget::Virtual(service) => {
-                match self.read(Query::VirtualIp { service }).await?.answer {
-                    Answer::VirtualIp(Some(ips)) => builder.address(ips.address().into()),
-                    _ => builder.nx_domain(),
+                match self.read(queries::virtual_ip(service)).await?.answer {
+                    Some(ips) => builder.address(ips.address().into()),
+                    None => builder.nx_domain(),
                 }
             }
             NameTarget::Address(ip) => builder.address(ip),
@@ -162,17 +158,14 @@ impl<A: Api> Lookup<A> {
 
     /// The healthy instances of the API gateways that have a route to a service, in random order.
     async fn api_gateways(&self, service: &str) -> Result<Vec<ServiceHealth>, rpc::Error> {
-        let kind = API.to_owned();
-        let Answer::Entries(gateways) = self.read(Query::Entries { kind }).await?.answer else {
-            return Ok(Vec::new());
-        };
+        let gateways = self.read(queries::entries(API.to_owned())).await?.answer;
         let mut instances = Vec::new();
         for entry in gateways {
             let gateway = entry.name.clone();
-            let rows = self.read(Query::GatewayServices { gateway }).await?.answer;
+            let rows = self.read(queries::gateway_services(gateway)).await?.answer;
             let is_route =
                 |row: &GatewayService| row.kind == API && row.service.to_lowercase() == service;
-            if matches!(rows, Answer::GatewayServices(rows) if rows.iter().any(is_route)) {
+            if rows.iter().any(is_route) {
                 instances.extend(self.instances(instances_of(&entry.name, None)).await?.0);
             }
         }
@@ -185,7 +178,7 @@ impl<A: Api> Lookup<A> {
     /// The same lookup in another datacenter.
     fn at(&self, datacenter: String) -> Self {
         Self {
-            api: self.api.at(&datacenter),
+            node: self.node.for_datacenter(&datacenter),
             reader: self.reader.clone(),
             env: self.env.clone(),
             settings: self.settings.clone(),
@@ -206,7 +199,7 @@ impl<A: Api> Lookup<A> {
     /// This lookup with other settings.
     pub(super) fn with_settings(&self, settings: Dns) -> Self {
         Self {
-            api: self.api.clone(),
+            node: self.node.clone(),
             reader: self.reader.clone(),
             env: self.env.clone(),
             settings,
@@ -233,12 +226,8 @@ impl<A: Api> Lookup<A> {
         if !matches!(question.query_type(), RecordType::PTR | RecordType::ANY) {
             return Ok(None);
         }
-        let address = ip.to_string();
-        let Answer::AddressOwners { nodes, services } =
-            self.read(Query::AddressOwners { address }).await?.answer
-        else {
-            return Ok(None);
-        };
+        let query = queries::address_owners(ip.to_string());
+        let AddressOwners { nodes, services } = self.read(query).await?.answer;
         if nodes.is_empty() && services.is_empty() {
             return Ok(None);
         }
@@ -266,7 +255,7 @@ impl<A: Api> Lookup<A> {
     /// if ACLs filtered the result, because it would not change when the token gains permissions.
     async fn instances(
         &self,
-        query: Query,
+        query: TypedQuery<Vec<ServiceHealth>>,
     ) -> Result<(Vec<ServiceHealth>, Option<u64>), rpc::Error> {
         let (instances, index) = self.read_instances(query).await?;
         Ok((self.healthy(instances), index))
@@ -289,7 +278,7 @@ impl<A: Api> Lookup<A> {
 
     /// Returns a generator of random numbers below a bound, for shuffling records. Shuffling needs no secure randomness, and a
     /// system call for each number would take longer than the rest of the answer.
-    pub(super) fn random_numbers(&self) -> impl FnMut(u64) -> u64 + use<A> {
+    pub(super) fn random_numbers(&self) -> impl FnMut(u64) -> u64 + use<> {
         let random = SeededRandom::new(self.env.random.next_u64());
         move |bound| random.below(bound)
     }
@@ -297,102 +286,15 @@ impl<A: Api> Lookup<A> {
     /// Returns all instances, healthy or not, and the index as described for [`Lookup::instances`].
     async fn read_instances(
         &self,
-        query: Query,
+        query: TypedQuery<Vec<ServiceHealth>>,
     ) -> Result<(Vec<ServiceHealth>, Option<u64>), rpc::Error> {
         let reply = self.read(query).await?;
         let index = (!reply.filtered).then_some(reply.index);
-        Ok(match reply.answer {
-            Answer::ServiceHealth(instances) => (instances, index),
-            _ => (Vec::new(), index),
-        })
-    }
-
-    /// Whether the result of an earlier read is still up to date.
-    pub(super) fn is_current(&self, basis: &Basis) -> bool {
-        let options = if self.settings.allow_stale {
-            ReadOptions {
-                max_stale: Some(self.settings.max_stale),
-                ..non_blocking(Consistency::Stale)
-            }
-        } else {
-            non_blocking(Consistency::Default)
-        };
-        self.api.is_unchanged(&basis.query, &options, basis.index)
-    }
-
-    /// Reads with the permissions of this lookup, see [`Lookup::read_as`].
-    async fn read(&self, query: Query) -> Result<Reply, rpc::Error> {
-        self.read_as(self.reader.clone(), query).await
-    }
-
-    /// Reads with the permissions of `reader`. Uses a stale read if `allow_stale` and `max_stale` permit it.
-    async fn read_as(&self, reader: Reader, query: Query) -> Result<Reply, rpc::Error> {
-        let mut reply = self.read_with_max_stale(reader, query).await?;
-        if self.translates(&self.domains.datacenter) {
-            translate::to_wan(&mut reply.answer);
-        }
-        Ok(reply)
-    }
-
-    async fn read_with_max_stale(&self, reader: Reader, query: Query) -> Result<Reply, rpc::Error> {
-        let stale = Consistency::Stale;
-        let fresh = Consistency::Default;
-        let cache = self.cache_control(&query);
-        if !self.settings.allow_stale {
-            return self
-                .api
-                .read(reader, query, non_blocking(fresh), cache)
-                .await;
-        }
-
-        let same_reader = reader.clone();
-        let again = query.clone();
-        let reply = self
-            .api
-            .read(reader, query, non_blocking(stale), cache)
-            .await?;
-        if reply.last_contact <= self.settings.max_stale {
-            return Ok(reply);
-        }
-        // Bypass the cache, which would return the same stale result.
-        self.api
-            .read(same_reader, again, non_blocking(fresh), None)
-            .await
-    }
-
-    /// Returns the cache options for a query, or `None` if it bypasses the agent cache.
-    fn cache_control(&self, query: &Query) -> Option<CacheControl> {
-        // Do not cache reverse lookups, because each cache entry would scan the catalog again after every change.
-        if !self.settings.use_cache || matches!(query, Query::AddressOwners { .. }) {
-            return None;
-        }
-        // As in Consul, the maximum age applies only to prepared queries. All other entries are refreshed in the background.
-        let max_age = match query {
-            Query::PreparedQuery { .. } => self.settings.cache_max_age,
-            _ => None,
-        };
-        Some(CacheControl {
-            max_age: max_age.map(|age| u32::try_from(age.as_secs()).unwrap_or(u32::MAX)),
-            stale_if_error: None,
-        })
-    }
-}
-
-/// Options for a read that does not wait for a change.
-fn non_blocking(consistency: Consistency) -> ReadOptions {
-    ReadOptions {
-        consistency,
-        min_index: 0,
-        wait: Duration::ZERO,
-        max_stale: None,
+        Ok((reply.answer, index))
     }
 }
 
 /// The query for all instances of a service with their checks.
-fn instances_of(service: &str, tag: Option<String>) -> Query {
-    Query::ServiceHealth {
-        service: service.to_owned(),
-        tags: tag.into_iter().collect(),
-        passing: false,
-    }
+fn instances_of(service: &str, tag: Option<String>) -> TypedQuery<Vec<ServiceHealth>> {
+    queries::service_health(service.to_owned(), tag.into_iter().collect(), false)
 }

@@ -20,13 +20,13 @@ use tokio_util::task::TaskTracker;
 use super::alias;
 use super::answer::Content;
 use super::cache::{AnswerCache, CachedAnswer, QUESTION_MAX, ShuffledAnswer};
-use super::lookup::Lookup;
+use super::lookup::{Lookup, Reader};
 use super::name::{Domains, ParsedName};
 use super::recursor::Recursors;
 use super::size::{DATAGRAM_MAX, Limits, encode, head, refuse};
-use super::{Api, Reader};
 use crate::config::{Config, Dns};
 use crate::metrics::{Metrics, Timer};
+use crate::node::Node;
 use agent_env::connection_limit::{LimitedListener, Protocol};
 use agent_env::{BoxStream, Datagrams, Env, Listener, Net, ReturnPath};
 use agent_rpc::traffic::{Sample, Subject};
@@ -131,9 +131,9 @@ impl Settings {
 }
 
 /// A DNS server for any number of sockets.
-pub struct Server<A> {
+pub struct Server {
     env: Env,
-    resolver: ArcSwap<Resolver<A>>,
+    resolver: ArcSwap<Resolver>,
     /// Latency timers for domain queries and for reverse lookups.
     timers: [Timer; 2],
     pending: Arc<Semaphore>,
@@ -142,16 +142,16 @@ pub struct Server<A> {
 }
 
 /// The state that depends on the settings. A reload replaces it as a whole, so no cached answer outlives its settings.
-struct Resolver<A> {
-    lookup: Lookup<A>,
+struct Resolver {
+    lookup: Lookup,
     recursors: Recursors,
     cache: Mutex<AnswerCache>,
 }
 
-impl<A: Api> Server<A> {
+impl Server {
     /// Creates a server.
     pub fn new(
-        api: A,
+        node: Node,
         env: Env,
         settings: Settings,
         metrics: &Metrics,
@@ -161,15 +161,15 @@ impl<A: Api> Server<A> {
             domain,
             alt_domain,
             datacenter,
-            node,
+            node: node_name,
             dns,
             translate_wan_addrs,
         } = settings;
-        let timer = |name| metrics.timer(name, &[("node", &node)]);
+        let timer = |name| metrics.timer(name, &[("node", &node_name)]);
         Arc::new(Self {
             env: env.clone(),
             resolver: ArcSwap::from_pointee(Resolver::new(Lookup {
-                api,
+                node,
                 reader: Reader::Dns,
                 env,
                 settings: dns,
@@ -179,7 +179,7 @@ impl<A: Api> Server<A> {
                     main: domain,
                     others: alt_domain.into_iter().collect(),
                     datacenter,
-                    node: node.clone(),
+                    node: node_name.clone(),
                 },
             })),
             timers: [timer("dns.domain_query"), timer("dns.ptr_query")],
@@ -423,8 +423,8 @@ impl<A: Api> Server<A> {
 
     async fn respond_from(
         &self,
-        resolver: &Resolver<A>,
-        lookup: &Lookup<A>,
+        resolver: &Resolver,
+        lookup: &Lookup,
         packet: &[u8],
         over: Transport,
         from: IpAddr,
@@ -455,8 +455,8 @@ impl<A: Api> Server<A> {
     }
 }
 
-impl<A: Api> Resolver<A> {
-    fn new(lookup: Lookup<A>) -> Self {
+impl Resolver {
+    fn new(lookup: Lookup) -> Self {
         Self {
             recursors: Recursors::new(lookup.env.clone(), lookup.settings.clone()),
             lookup,
@@ -466,7 +466,7 @@ impl<A: Api> Resolver<A> {
 
     async fn answer(
         &self,
-        lookup: &Lookup<A>,
+        lookup: &Lookup,
         request: &Message,
         parsed: ParsedName,
         packet: &[u8],
@@ -583,14 +583,24 @@ fn cache_key<'a>(request: &Message, packet: &'a [u8]) -> Option<&'a [u8]> {
 
 /// Records a valid query for `agent top` and applies the rate limits. If the address or token is over its limit, the error is the
 /// response to send.
-fn admit<A: Api>(
-    lookup: &Lookup<A>,
+fn admit(
+    lookup: &Lookup,
     packet: &[u8],
     service: Option<&str>,
     from: IpAddr,
     now: Instant,
 ) -> Result<Option<Box<Sample>>, Vec<u8>> {
-    let (is_admitted, mut sample) = lookup.api.admit(&lookup.reader, from, now);
+    let limiter = lookup.node.limiter();
+    let (is_admitted, mut sample) = match &lookup.reader {
+        Reader::Token(Secret(secret)) => (
+            limiter.admits_client(secret, Some(from)),
+            limiter.sample_request(secret, now),
+        ),
+        Reader::Dns | Reader::Agent(_) => (
+            limiter.admits_dns_client(from),
+            limiter.sample_dns_query(now),
+        ),
+    };
     if let Some(sample) = &mut sample {
         let subject = service.map_or(Subject::Nothing, Subject::Service);
         sample.describe(Some(from), "DNS".to_owned(), subject);

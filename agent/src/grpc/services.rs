@@ -11,7 +11,8 @@ use tonic::Status;
 use super::call::Messages;
 use crate::node::{Node, ReadOptions};
 use agent_acl::Permissions;
-use agent_state::{ANONYMOUS_ACCESSOR, ANONYMOUS_SECRET, Answer, Query};
+use agent_state::queries::{self, FromAnswer, TypedQuery};
+use agent_state::{ANONYMOUS_ACCESSOR, ANONYMOUS_SECRET};
 
 pub(super) mod acl;
 pub(super) mod ca;
@@ -54,19 +55,19 @@ async fn require_any_token(node: &Node) -> Result<(), Status> {
 }
 
 /// Reads from this server's own state, so that proxies can start while there is no leader.
-async fn read_stale(node: &Node, query: Query) -> Result<Answer, Status> {
-    let reply = node.read_untyped(query, ReadOptions::stale_after(0, Duration::ZERO));
+async fn read_stale<T: FromAnswer>(node: &Node, query: TypedQuery<T>) -> Result<T, Status> {
+    let reply = node.read(query, ReadOptions::stale_after(0, Duration::ZERO));
     Ok(reply.await.map_err(Status::from)?.answer)
 }
 
 /// Streams the result of a query, converted by `view`: once immediately, and again whenever the converted value changes. Any
 /// valid token is accepted, and the stream ends when the token is deleted or expires. Only the start of the stream counts against
 /// rate limits.
-async fn watch<View: Clone + PartialEq + Send + 'static>(
+async fn watch<T: FromAnswer, View: Clone + PartialEq + Send + 'static>(
     node: &Node,
     agent: &Node,
-    query: Query,
-    view: impl Fn(Answer) -> Result<View, Status> + Copy + Send + Sync + 'static,
+    query: TypedQuery<T>,
+    view: impl Fn(T) -> Result<View, Status> + Copy + Send + Sync + 'static,
 ) -> Result<Messages<View>, Status> {
     require_any_token(node).await?;
     let first = view(read_stale(agent, query.clone()).await?)?;
@@ -94,15 +95,19 @@ async fn until_revoked(node: &Node) -> Status {
     loop {
         // Detect revocation with a blocking query, which fails as soon as its token is deleted. Query the CA roots, because they
         // need no permission and rarely change.
-        if let Err(status) = next_answer(node, &Query::CaRoots, &mut index).await {
+        if let Err(status) = next_answer(node, &queries::ca_roots(), &mut index).await {
             return status;
         }
     }
 }
 
 /// Waits for a result newer than `index`, and advances `index`.
-async fn next_answer(node: &Node, query: &Query, index: &mut u64) -> Result<Answer, Status> {
-    let reply = node.read_untyped(query.clone(), ReadOptions::stale_after(*index, WAIT_MAX));
+async fn next_answer<T: FromAnswer>(
+    node: &Node,
+    query: &TypedQuery<T>,
+    index: &mut u64,
+) -> Result<T, Status> {
+    let reply = node.read(query.clone(), ReadOptions::stale_after(*index, WAIT_MAX));
     let reply = reply.await.map_err(Status::from)?;
     // Index 0 would not block.
     *index = reply.index.max(1);

@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use tokio::time::sleep;
 
 use super::prepared_query::Execution;
@@ -14,8 +15,9 @@ use agent_env::with_jitter;
 use agent_state::entries::binding::{HTTP_ROUTE, TCP_ROUTE};
 use agent_state::entries::intentions::End;
 use agent_state::filter::{Filter, schema};
+use agent_state::queries::{self, FromAnswer, TypedQuery};
 use agent_state::views::HealthView;
-use agent_state::{AclQuery, Answer, CaRoots, GraphQuery, Query, Service, ServiceHealth, entries};
+use agent_state::{Answer, CaRoots, ConfigEntry, Query, Service, ServiceHealth, entries};
 use agent_xds::{Chain, Fact, Instances, Need, Selection, Source};
 
 /// Maximum wait time of a blocking query, before jitter. It is short because a server that has lost contact with the leader
@@ -150,6 +152,7 @@ impl Topic {
             Self::Registrations(_) => return token.sees_catalog(),
             Self::Need(need) => need,
         };
+        let may_run = |query: Query| token.check_query(&query).is_ok();
         match need {
             Need::Roots | Need::Datacenters => true,
             Need::Leaf { service, .. } => token.may(Resource::Service, service, Access::Write),
@@ -159,12 +162,10 @@ impl Topic {
             }
             Need::Entries(HTTP_ROUTE | TCP_ROUTE) => token.may(Resource::Mesh, "", Access::Read),
             Need::Entries(_) => false,
-            Need::Entry { .. }
-            | Need::IntentionsTo(_)
-            | Need::IntentionsFrom(_)
-            | Need::Chain(_) => {
-                query_of(need).is_some_and(|query| token.check_query(&query).is_ok())
-            }
+            Need::Entry { kind, name } => may_run(entry(kind, name).into()),
+            Need::IntentionsTo(service) => may_run(intentions(End::Destination, service).into()),
+            Need::IntentionsFrom(service) => may_run(intentions(End::Source, service).into()),
+            Need::Chain(request) => may_run(queries::chain(request.clone()).into()),
         }
     }
 }
@@ -196,7 +197,16 @@ impl Blocking {
     /// Returns the first result immediately. Later calls block until the result may have changed.
     ///
     /// Stale reads are not used, because a server that has just started would answer that there are no intentions.
-    pub(super) async fn next(&mut self, node: &Node, query: &Query) -> Result<Answer, Error> {
+    fn next<T: FromAnswer>(
+        &mut self,
+        node: &Node,
+        query: TypedQuery<T>,
+    ) -> impl Future<Output = Result<T, Error>> {
+        self.next_reply(node, query.into())
+            .map(|reply| Ok(reply?.typed()?.answer))
+    }
+
+    async fn next_reply(&mut self, node: &Node, query: Query) -> Result<Reply, Error> {
         let min_index = std::mem::take(&mut self.index);
         let options = ReadOptions {
             min_index,
@@ -206,7 +216,7 @@ impl Blocking {
             },
             ..ReadOptions::default()
         };
-        let reply = node.find(query, &options, None).await?.reply(query).await;
+        let reply = node.find(&query, &options, None).await?.reply(&query).await;
         if reply.filtered && self.is_shared {
             return Err(Error::Denied("a token has lost a permission".into()));
         }
@@ -215,7 +225,7 @@ impl Blocking {
         }
         self.visibility = Visibility::of(&reply);
         self.index = reply.index;
-        Ok(reply.answer)
+        Ok(reply)
     }
 }
 
@@ -246,14 +256,14 @@ impl Reader {
             Topic::Need(need) => self.fact(node, need).await.map(Observation::Fact),
             Topic::Grants => {
                 sleep(GRANTS_PAUSE).await;
-                self.query.next(node, &Query::Acl(AclQuery::Grants)).await?;
+                self.query.next(node, queries::acl_grants()).await?;
                 Ok(Observation::Grants(self.query.index))
             }
             Topic::Registrations(name) => {
-                let query = Query::NodeServices { node: name.clone() };
-                let Answer::NodeServices(found) = self.query.next(node, &query).await? else {
-                    return Err(Error::UNEXPECTED_RESPONSE);
-                };
+                let found = self
+                    .query
+                    .next(node, queries::node_services(name.clone()))
+                    .await?;
                 Ok(Observation::Registrations(
                     found.map(|found| found.services).unwrap_or_default(),
                 ))
@@ -267,35 +277,71 @@ impl Reader {
             .datacenter()
             .map(|name| node.for_datacenter(name));
         let node = there.as_ref().unwrap_or(node);
-        if let Some(query) = query_of(need) {
-            let answer = self.query.next(node, &query).await?;
-            return match need {
-                Need::Entries(kind) if self.query.visibility != Visibility::All => {
-                    Ok(Fact::Unavailable(format!(
-                        "cannot read the {kind} entries: give the token the permission mesh:read"
-                    )))
-                }
-                _ => fact_of(need, answer),
-            };
-        }
+        let blocking = &mut self.query;
 
-        match need {
+        Ok(match need {
+            Need::Roots => {
+                let roots = blocking.next(node, queries::ca_roots()).await?;
+                roots_of(&roots).ok_or(ca::Error::Uninitialized)?
+            }
             Need::Leaf { service, hosts } => {
                 let watch = self
                     .leaf
                     .get_or_insert_with(|| node.watch_leaf(service, hosts));
                 let leaf = Box::pin(watch.next(node)).await?;
-                Ok(Fact::Leaf {
+                Fact::Leaf {
                     certificate: leaf.signed.cert.clone(),
                     private_key: leaf.private_key.clone(),
-                })
+                }
+            }
+            Need::Entry { kind, name } => {
+                let found = blocking.next(node, entry(kind, name)).await?;
+                Fact::Entries(found.iter().map(|entry| entries::body(entry)).collect())
+            }
+            Need::Entries(kind) => {
+                let found = blocking
+                    .next(node, queries::entries((*kind).to_owned()))
+                    .await?;
+                entries_of(kind, &found, blocking.visibility)
+            }
+            Need::IntentionsTo(service) => intentions_of(
+                &blocking
+                    .next(node, intentions(End::Destination, service))
+                    .await?,
+            ),
+            Need::IntentionsFrom(service) => intentions_of(
+                &blocking
+                    .next(node, intentions(End::Source, service))
+                    .await?,
+            ),
+            Need::Chain(request) => {
+                let json = blocking.next(node, queries::chain(request.clone())).await?;
+                chain_of(&request.service, json)
+            }
+            Need::GatewayServices(gateway) => {
+                let query = queries::gateway_services(gateway.clone());
+                let mut found = blocking.next(node, query).await?;
+                found.iter_mut().for_each(|row| row.modify_index = 0);
+                Fact::GatewayServices(found)
+            }
+            Need::Services { group, .. } => {
+                let found = blocking.next(node, queries::service_group(*group)).await?;
+                Fact::Names(found.into_keys().collect())
             }
             Need::Instances(selection) => {
-                let execution = self.prepared_query.get_or_insert_default();
-                Box::pin(execution.next(node, selection)).await
+                let health = match selection.source {
+                    Source::PreparedQuery => {
+                        let execution = self.prepared_query.get_or_insert_default();
+                        return Box::pin(execution.next(node, selection)).await;
+                    }
+                    Source::Mesh => queries::mesh_health,
+                    Source::Service | Source::MeshGateway => queries::service_health,
+                };
+                let query = health(selection.name.clone(), Vec::new(), false);
+                Fact::Instances(subset(selection, blocking.next(node, query).await?)?)
             }
-            _ => {
-                if std::mem::replace(&mut self.query.index, 1) > 0 {
+            Need::Datacenters => {
+                if std::mem::replace(&mut blocking.index, 1) > 0 {
                     sleep(DATACENTERS_INTERVAL).await;
                 }
                 let datacenters = Box::pin(node.datacenters()).await?;
@@ -304,93 +350,44 @@ impl Reader {
                     .map(|datacenter| datacenter.name)
                     .collect();
                 names.sort();
-                Ok(Fact::Names(names))
+                Fact::Names(names)
             }
-        }
+        })
     }
 }
 
-/// The state query that reads the data for `need`; `None` for certificates, prepared queries and datacenters.
-fn query_of(need: &Need) -> Option<Query> {
-    let intentions = |end: End, service: &String| {
-        let services = vec![service.clone()];
-        Query::Graph(GraphQuery::Matching { end, services })
-    };
-    Some(match need {
-        Need::Leaf { .. } | Need::Datacenters => return None,
-        Need::Roots => Query::CaRoots,
-        Need::Entry { kind, name } => Query::Entry {
-            kind: (*kind).to_owned(),
-            name: name.clone(),
-        },
-        Need::Entries(kind) => Query::Entries {
-            kind: (*kind).to_owned(),
-        },
-        Need::IntentionsTo(service) => intentions(End::Destination, service),
-        Need::IntentionsFrom(service) => intentions(End::Source, service),
-        Need::Chain(request) => Query::Chain(Box::new(request.clone())),
-        Need::GatewayServices(gateway) => Query::GatewayServices {
-            gateway: gateway.clone(),
-        },
-        Need::Services { group, .. } => Query::ServiceGroup(*group),
-        Need::Instances(selection) => {
-            let service = selection.name.clone();
-            let tags = Vec::new();
-            let passing = false;
-            match selection.source {
-                Source::PreparedQuery => return None,
-                Source::Mesh => Query::MeshHealth {
-                    service,
-                    tags,
-                    passing,
-                },
-                Source::Service | Source::MeshGateway => Query::ServiceHealth {
-                    service,
-                    tags,
-                    passing,
-                },
-            }
-        }
-    })
+fn entry(kind: &str, name: &str) -> TypedQuery<Option<Arc<ConfigEntry>>> {
+    queries::entry(kind.to_owned(), name.to_owned())
 }
 
-fn fact_of(need: &Need, answer: Answer) -> Result<Fact, Error> {
-    Ok(match (need, answer) {
-        (_, Answer::CaRoots(roots)) => roots_of(&roots).ok_or(ca::Error::Uninitialized)?,
-        // Include `CreateIndex`, because the age of a route determines its precedence.
-        (Need::Entries(_), Answer::Entries(found)) => {
-            let with_age = found.iter().map(|entry| {
-                let mut fields = entries::body(entry);
-                fields["CreateIndex"] = entry.create_index.into();
-                fields
-            });
-            Fact::Entries(with_age.collect())
-        }
-        (Need::IntentionsTo(_) | Need::IntentionsFrom(_), Answer::Entries(found)) => {
-            Fact::intentions(found.iter().map(|entry| entries::body(entry)))
-        }
-        (_, Answer::Entries(found)) => {
-            Fact::Entries(found.iter().map(|entry| entries::body(entry)).collect())
-        }
-        (_, Answer::Services(found)) => Fact::Names(found.into_keys().collect()),
-        (_, Answer::GatewayServices(mut found)) => {
-            found.iter_mut().for_each(|row| row.modify_index = 0);
-            Fact::GatewayServices(found)
-        }
-        (Need::Chain(request), Answer::Chain(json)) => {
-            match json.and_then(|json| Chain::parse(&json).map_err(|error| error.to_string())) {
-                Ok(chain) => Fact::Chain(chain),
-                Err(why) => Fact::Unavailable(format!(
-                    "the upstream {:?} is left out: {why}",
-                    request.service
-                )),
-            }
-        }
-        (Need::Instances(selection), Answer::ServiceHealth(rows)) => {
-            Fact::Instances(subset(selection, rows)?)
-        }
-        _ => return Err(Error::UNEXPECTED_RESPONSE),
-    })
+fn intentions(end: End, service: &str) -> TypedQuery<Vec<Arc<ConfigEntry>>> {
+    queries::matching_intentions(end, vec![service.to_owned()])
+}
+
+fn entries_of(kind: &str, found: &[Arc<ConfigEntry>], visibility: Visibility) -> Fact {
+    if visibility != Visibility::All {
+        return Fact::Unavailable(format!(
+            "cannot read the {kind} entries: give the token the permission mesh:read"
+        ));
+    }
+    // Include `CreateIndex`, because the age of a route determines its precedence.
+    let with_age = found.iter().map(|entry| {
+        let mut fields = entries::body(entry);
+        fields["CreateIndex"] = entry.create_index.into();
+        fields
+    });
+    Fact::Entries(with_age.collect())
+}
+
+fn intentions_of(found: &[Arc<ConfigEntry>]) -> Fact {
+    Fact::intentions(found.iter().map(|entry| entries::body(entry)))
+}
+
+fn chain_of(upstream: &str, json: Result<String, String>) -> Fact {
+    match json.and_then(|json| Chain::parse(&json).map_err(|error| error.to_string())) {
+        Ok(chain) => Fact::Chain(chain),
+        Err(why) => Fact::Unavailable(format!("the upstream {upstream:?} is left out: {why}")),
+    }
 }
 
 fn roots_of(roots: &CaRoots) -> Option<Fact> {

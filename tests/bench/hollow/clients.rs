@@ -11,7 +11,7 @@ use agent::node::{Node, ReadOptions, start_with_gossip};
 use agent_env::{BoxStream, Datagrams, Env, Listener, MemoryDisk, Net, RealNet};
 use agent_gossip::hollow::HollowPool;
 use agent_gossip::{Encryption, Settings, Tags};
-use agent_state::Query;
+use agent_state::queries;
 use futures::future::{BoxFuture, FutureExt as _, join_all};
 use serde_json::{Value, json};
 use tokio::runtime::{Builder, Runtime};
@@ -172,11 +172,9 @@ impl Clients {
             self.runtime.spawn(async move {
                 let pause = node.env().random.below(period.as_millis() as u64);
                 sleep(Duration::from_millis(pause)).await;
-                let query = Query::KvGet {
-                    key: "first".into(),
-                };
+                let query = queries::kv_get("first".into());
                 while node
-                    .read_untyped(query.clone(), ReadOptions::default())
+                    .read(query.clone(), ReadOptions::default())
                     .await
                     .is_err()
                 {

@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use jiff::Timestamp;
 
-use agent_state::{Answer, CheckStatus, Command, Node, Query, Register, SERF_HEALTH, Store};
+use agent_state::queries::{self, TypedQuery};
+use agent_state::{CheckStatus, Command, Node, Register, SERF_HEALTH, Store};
 
 /// Node metadata key that marks a node as waiting for its agent. Its value is `true`.
 const AWAITED: &str = "consul-awaited";
@@ -22,9 +23,10 @@ const WAIT_SECONDS: u64 = 15 * 60;
 pub(super) fn marks(store: &Store, unix_ms: u64) -> Vec<Command> {
     let deadline = time(unix_ms / 1000 + WAIT_SECONDS).to_string();
     let is_alive = |node: &&str| {
-        let node = (*node).to_owned();
-        matches!(store.query(&Query::NodeChecks { node }), Answer::Checks(checks)
-            if checks.iter().any(|check| check.check_id == SERF_HEALTH && check.status == CheckStatus::Passing))
+        let checks = store.read(&queries::node_checks((*node).to_owned()));
+        checks
+            .iter()
+            .any(|check| check.check_id == SERF_HEALTH && check.status == CheckStatus::Passing)
     };
     let names = store.gossip_nodes_after("").filter(is_alive);
     let marks = names.filter_map(|name| row(store, name)).map(|node| {
@@ -42,9 +44,8 @@ pub(super) fn marks(store: &Store, unix_ms: u64) -> Vec<Command> {
 }
 
 /// The query for all marked nodes.
-pub fn query() -> Query {
-    let meta = [(AWAITED.to_owned(), true.to_string())].into();
-    Query::Nodes { meta }
+pub fn query() -> TypedQuery<Vec<Arc<Node>>> {
+    queries::nodes([(AWAITED.to_owned(), true.to_string())].into())
 }
 
 /// When a marked node is removed, unless its agent has joined.
@@ -59,11 +60,7 @@ pub fn is_awaited(store: &Store, name: &str, unix_ms: u64) -> bool {
 }
 
 fn row(store: &Store, name: &str) -> Option<Arc<Node>> {
-    let node = name.to_owned();
-    match store.query(&Query::Node { node }) {
-        Answer::Node(row) => row,
-        _ => None,
-    }
+    store.read(&queries::node(name.to_owned()))
 }
 
 fn time(unix_seconds: u64) -> Timestamp {

@@ -65,9 +65,7 @@ fn settle(store: &mut Store, members: &[Arc<Member>]) -> usize {
 
 fn node_id(store: &Store, name: &str) -> Option<u128> {
     let node = name.to_owned();
-    let Answer::Node(node) = store.query(&Query::Node { node }) else {
-        panic!()
-    };
+    let node = store.read(&queries::node(node));
     node?.id.map(|id| id.as_u128())
 }
 
@@ -87,11 +85,7 @@ fn external(name: &str, id: Option<u128>) -> Command {
 }
 
 fn names(store: &Store) -> Vec<String> {
-    let Answer::Nodes(nodes) = store.query(&Query::Nodes {
-        meta: BTreeMap::new(),
-    }) else {
-        panic!()
-    };
+    let nodes = store.read(&queries::nodes(BTreeMap::new()));
     nodes.iter().map(|node| node.node.clone()).collect()
 }
 
@@ -104,12 +98,7 @@ fn members_are_registered_once() {
     let mut store = Store::default();
     assert_eq!(settle(&mut store, &members), 2);
     assert_eq!(names(&store), ["N1", "N2"]);
-    let Answer::ServiceNodes(servers) = store.query(&Query::ServiceNodes {
-        service: "consul".into(),
-        tags: vec![],
-    }) else {
-        panic!()
-    };
+    let servers = store.read(&queries::service_nodes("consul".into(), Vec::new()));
     assert_eq!(
         servers.len(),
         1,
@@ -140,9 +129,7 @@ fn a_new_member_keeps_the_metadata_that_its_agent_has_written() {
     apply(&mut store, Command::Register(Box::new(own)));
     assert_eq!(apply(&mut store, decided.command), Outcome::Done);
     settle(&mut store, &members);
-    let Answer::Nodes(found) = store.query(&Query::Nodes { meta }) else {
-        panic!()
-    };
+    let found = store.read(&queries::nodes(meta));
     assert_eq!(found.len(), 1);
 }
 
@@ -214,7 +201,7 @@ fn member_takes_over_the_name_of_a_catalog_node_that_is_gone() {
         assert_eq!(settle(&mut store, &[successor]), 2);
         assert_eq!(node_id(&store, "N1"), Some(50));
         assert_eq!(
-            store.query(&Query::Sessions).rows(),
+            store.read(&queries::sessions()).len(),
             0,
             "they depended on the old node"
         );

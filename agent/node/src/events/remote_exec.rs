@@ -16,7 +16,7 @@ use uuid::Uuid;
 use crate::{Error, ReadOptions, Route, Router, Scope};
 use agent_env::process_group::{ProcessGroup, separate};
 use agent_gossip::UserEvent;
-use agent_state::{Answer, Command as StateCommand, KvCommand, KvOp, KvWrite, Outcome, Query};
+use agent_state::{Command as StateCommand, KvCommand, KvOp, KvWrite, Outcome, queries};
 use agent_types::remote_exec::{ACK, EXIT, JOB, OUTPUT, Spec};
 
 /// Maximum size of the output in one KV entry. Same as in Consul.
@@ -96,10 +96,10 @@ async fn read_job(
     folder: &str,
 ) -> Result<Spec, JobError> {
     let key = format!("{folder}/{JOB}");
-    let query = Query::KvGet { key: key.clone() };
-    let reply = route.read_untyped(query, ReadOptions::default()).await?;
+    let query = queries::kv_get(key.clone());
+    let reply = route.read(query, ReadOptions::default()).await?;
     match reply.answer {
-        Answer::Kv(Some(entry)) if entry.meta().session == Some(payload.session) => {
+        Some(entry) if entry.meta().session == Some(payload.session) => {
             serde_json::from_slice(entry.value()).map_err(JobError::Job)
         }
         _ => Err(JobError::NoJob(key)),

@@ -25,7 +25,8 @@ use agent_leader::autopilot::ClusterHealth;
 use agent_leader::peers::server_addr;
 use agent_local::SyncReport;
 use agent_rpc::{ProxyStatus, ReplicationProblems, ServerStatus, StateUsage, call};
-use agent_state::{Answer, CaRoot, Check, Feature, HistoryEntry, Query};
+use agent_state::queries::{self, FromAnswer, TypedQuery};
+use agent_state::{CaRoot, Check, Feature, HistoryEntry};
 use agent_tls::expiry::CertificateFile;
 use agent_types::access::Access;
 use agent_types::alarm::Alarm;
@@ -135,23 +136,20 @@ impl Node {
         // Bypass rate limits, because the overview is needed most when a limit is exceeded.
         let node = self.clone().unlimited();
         let members = node.members_of_datacenter();
-        let history = node.look_up(Query::History);
+
         let (health, configuration, cluster_id, history, roots, status, proxies) = tokio::join!(
             node.current_health(),
             node.known_configuration(),
-            node.look_up(Query::ClusterId),
-            history,
-            node.look_up(Query::CaRoots),
+            node.look_up(queries::cluster_id()),
+            node.look_up(queries::server_history()),
+            node.look_up(queries::ca_roots()),
             node.any_server_status(&members),
             timeout(ASK_TIMEOUT, node.proxy_status()),
         );
 
-        let lacks_ca = matches!(&roots, Some(Answer::CaRoots(found)) if found.roots.is_empty());
+        let lacks_ca = roots.as_ref().is_some_and(|found| found.roots.is_empty());
         let mut observations = ClusterObservations {
-            cluster_id: match cluster_id {
-                Some(Answer::ClusterId(id)) => id,
-                _ => None,
-            },
+            cluster_id: cluster_id.flatten(),
             health: health?,
             catalog: status.and_then(|status| status.catalog),
             proxies: match proxies {
@@ -160,29 +158,23 @@ impl Node {
             },
             configuration,
             members,
-            history: match history {
-                Some(Answer::History(entries)) => entries,
-                _ => Vec::new(),
-            },
-            roots: match roots {
-                Some(Answer::CaRoots(found)) => found.roots,
-                _ => Vec::new(),
-            },
+            history: history.unwrap_or_default(),
+            roots: roots.map(|found| found.roots).unwrap_or_default(),
             ..ClusterObservations::default()
         };
 
         observations.critical_checks = node.critical_checks(&observations).await;
         if let Some(health) = &observations.health {
             if health.servers.iter().any(|server| !server.voter)
-                && let Some(Answer::Autopilot(Some(config))) = node.look_up(Query::Autopilot).await
+                && let Some(Some(config)) = node.look_up(queries::autopilot()).await
             {
                 observations.stabilization_time = Some(config.server_stabilization_time);
             }
             let usage = timeout(ASK_TIMEOUT, node.state_usage(false)).await;
             observations.state_usage = usage.ok().and_then(Result::ok);
             observations.replication = node.replication_problems(&observations.members).await;
-            if let Some(Answer::Nodes(nodes)) = node.look_up(takeover::awaited::query()).await {
-                observations.awaited = nodes.to_vec();
+            if let Some(nodes) = node.look_up(takeover::awaited::query()).await {
+                observations.awaited = nodes;
             }
         }
 
@@ -230,13 +222,8 @@ impl Node {
         if critical == 0 || critical > absent.count() {
             return Vec::new();
         }
-        let query = Query::StateChecks {
-            state: "critical".to_owned(),
-        };
-        match self.look_up(query).await {
-            Some(Answer::Checks(checks)) => checks,
-            _ => Vec::new(),
-        }
+        let query = queries::state_checks("critical".to_owned());
+        self.look_up(query).await.unwrap_or_default()
     }
 
     /// Collects only the observations that explain why this server has no leader. The cost does not grow with the size of the
@@ -366,16 +353,17 @@ impl Node {
     }
 
     /// Answers a query from this server's local state, however stale it is. Falls back to a stale read on any server.
-    async fn look_up(&self, query: Query) -> Option<Answer> {
+    async fn look_up<T: FromAnswer>(&self, query: TypedQuery<T>) -> Option<T> {
         if let (Some(server), None) = (&self.inner.server, &self.scope.remote_datacenter) {
-            let found = server.found(&self.scope.caller, &query, Duration::ZERO);
-            return Some(found.ok()?.reply(&query).await.answer);
+            let query = query.query();
+            let found = server.found(&self.scope.caller, query, Duration::ZERO);
+            return T::from_answer(found.ok()?.reply(query).await.answer);
         }
         let options = ReadOptions {
             consistency: Consistency::Stale,
             ..ReadOptions::default()
         };
-        let reply = timeout(ASK_TIMEOUT, self.read_untyped(query, options)).await;
+        let reply = timeout(ASK_TIMEOUT, self.read(query, options)).await;
         Some(reply.ok()?.ok()?.answer)
     }
 }

@@ -6,18 +6,16 @@ use crate::limits::operation_name;
 use crate::{Limiter, Server};
 use agent_state::entries::rate_limit::{KIND, NAME, RateLimit, client_rates};
 use agent_state::entries::source_limit::{self, source_limits};
-use agent_state::{Answer, ConfigEntry, Query};
+use agent_state::{ConfigEntry, queries};
 
 /// Updates this server's rate limits whenever the config entries change.
 pub(crate) async fn follow_rate_limit_entries(server: Arc<Server>, limiter: Arc<Limiter>) {
     // Changes of entries of any kind wake this query.
-    let query = Query::Entries {
-        kind: source_limit::KIND.to_owned(),
-    };
+    let query = queries::entries(source_limit::KIND.to_owned());
     let mut modified = 0;
     loop {
         let store = server.shared.load();
-        let index = store.index_of(&query);
+        let index = store.index_of(query.query());
         let entry = store.entry(KIND, NAME);
         let limit = entry.and_then(RateLimit::with_priority);
         let modify_index = entry.map_or(0, |entry| entry.modify_index);
@@ -31,15 +29,15 @@ pub(crate) async fn follow_rate_limit_entries(server: Arc<Server>, limiter: Arc<
             }
             limiter.rates.set_client_rates(clients);
         }
-        let by_source = match (&limit, store.query(&query)) {
-            (None, Answer::Entries(found)) => source_limits(&found),
+        let by_source = match limit {
+            None => source_limits(&store.read(&query)),
             // A `rate-limit` entry with `Priority` overrides the `control-plane-request-limit` entries.
-            _ => Vec::new(),
+            Some(_) => Vec::new(),
         };
         drop(store);
         limiter.rates.set_source_limits(by_source);
         limiter.rates.set_entry(limit);
-        server.shared.changed_uncounted(&query, index).await;
+        server.shared.changed_uncounted(query.query(), index).await;
     }
 }
 

@@ -19,7 +19,7 @@ use agent_gossip::affiliation::{CLUSTER, MEMBER_OF};
 use agent_gossip::{self, Gossip, JoinError, Member, Status};
 use agent_leader::peers::server_addr;
 use agent_rpc::Datacenter;
-use agent_state::{Feature, Query, Store};
+use agent_state::{Feature, Store, queries};
 
 mod outage;
 mod routing_table;
@@ -177,10 +177,7 @@ impl Membership {
 
     /// Describes the local datacenter, using its servers' LAN coordinates. Used by servers that have no WAN pool.
     pub(crate) fn single_datacenter(&self, store: &Store) -> Datacenter {
-        let coordinates = match store.query(&Query::Coordinates) {
-            agent_state::Answer::Coordinates(rows) => rows,
-            _ => Vec::new(),
-        };
+        let coordinates = store.read(&queries::coordinates());
         let coordinate_of = |name: &str| {
             let row = coordinates
                 .iter()

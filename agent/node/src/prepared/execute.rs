@@ -1,10 +1,11 @@
 //! The execution of a prepared query, over a [`Reader`] that HTTP, DNS and the mesh provide.
 
 use super::{failover, health_query, matches, near, render};
-use crate::{query_result, translate};
+use crate::translate;
 use agent_acl::HIDDEN_SECRET;
 use agent_rpc::{self as rpc, Reply};
-use agent_state::{Answer, PreparedQuery, PreparedSearch, Query, SearchOrigin, ServiceHealth};
+use agent_state::queries::{self, FromAnswer, TypedQuery};
+use agent_state::{PreparedQuery, PreparedSearch, Query, SearchOrigin, ServiceHealth};
 
 /// The permissions with which a read is performed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -98,31 +99,23 @@ impl<E: From<rpc::Error> + Send> Executed<E> {
             return Ok(());
         };
         if has_hidden_token(&self.query) {
-            let search = Query::PreparedSearch(Box::new(PreparedSearch {
-                origin: Some(origin.clone()),
-                ..self.request.clone()
-            }));
-            if let Ok(reply) = reader.read(Authority::Caller, None, search).await
-                && let Answer::Keys(ranking) = reply.answer
-            {
-                near::sort(&mut self.instances, &ranking);
-                return Ok(());
-            }
+            let query = queries::prepared_ranking(self.request.clone(), origin);
+            let ranking = read(reader, Authority::Caller, None, query).await?;
+            near::sort(&mut self.instances, &ranking);
+            return Ok(());
         }
 
         let authority = Authority::of(&self.query);
         let from = match origin {
             SearchOrigin::Node(node) => Some(node),
-            SearchOrigin::Address(address) => near::owner(
-                &reader
-                    .read(authority, None, Query::AddressOwners { address })
-                    .await?
-                    .answer,
-            ),
+            SearchOrigin::Address(address) => {
+                let query = queries::address_owners(address);
+                near::owner(&read(reader, authority, None, query).await?)
+            }
         };
         if let Some(from) = from {
-            let coordinates = reader.read(authority, None, Query::Coordinates).await?;
-            let ranking = near::ranking(&from, &coordinates.answer, &self.instances);
+            let coordinates = read(reader, authority, None, queries::coordinates()).await?;
+            let ranking = near::ranking(&from, &coordinates, &self.instances);
             near::sort(&mut self.instances, &ranking);
         }
         Ok(())
@@ -154,12 +147,7 @@ pub async fn execute<R: Reader>(
         failover: None,
         origin: None,
     };
-    let mut search = Search::<R::Error> {
-        request: &request,
-        query: &query,
-        refusal: None,
-    };
-    let mut instances = search.run(reader, None).await?;
+    let mut instances = search(reader, &query, &request, None).await?;
 
     let mut failed_over_to = None;
     let mut failovers = 0;
@@ -170,7 +158,7 @@ pub async fn execute<R: Reader>(
         others.retain(|name| name != reader.datacenter());
         for other in failover(settings, &others) {
             failovers += 1;
-            match search.run(reader, Some(&other)).await {
+            match search(reader, &query, &request, Some(&other)).await {
                 Ok(found) => (instances, failed_over_to) = (found, Some(other)),
                 Err(error) => failures.push((other, error)),
             }
@@ -180,11 +168,6 @@ pub async fn execute<R: Reader>(
         }
     }
 
-    if let Some(error) = search.refusal
-        && instances.is_empty()
-    {
-        return Err(error);
-    }
     Ok(Outcome::Executed(Box::new(Executed {
         query,
         instances,
@@ -204,9 +187,8 @@ pub async fn definition<R: Reader>(
     authority: Authority<'_>,
     name: &str,
 ) -> Result<Option<PreparedQuery>, R::Error> {
-    let id_or_name = name.to_owned();
-    let read = reader.read(authority, None, Query::PreparedQuery { id_or_name });
-    let query = query_result::prepared_query(read.await?.answer)?;
+    let lookup = queries::prepared_query(name.to_owned());
+    let query = read(reader, authority, None, lookup).await?;
     let rendered = query.map(|query| render(&query, name)).transpose();
     Ok(rendered.map_err(rpc::Error::from)?)
 }
@@ -215,54 +197,38 @@ fn has_hidden_token(query: &PreparedQuery) -> bool {
     query.token == HIDDEN_SECRET
 }
 
-/// The search for the instances of a query.
-struct Search<'a, E> {
-    request: &'a PreparedSearch,
-    query: &'a PreparedQuery,
-    /// The error from asking a server to search with the query's token. Set only if the fallback search with the caller's token
-    /// was filtered by ACLs.
-    refusal: Option<E>,
+/// The matching instances in one datacenter. If the query's token is hidden from this agent, a server runs the search.
+async fn search<R: Reader>(
+    reader: &mut R,
+    query: &PreparedQuery,
+    request: &PreparedSearch,
+    failover: Option<&str>,
+) -> Result<Vec<ServiceHealth>, R::Error> {
+    let mut instances = if has_hidden_token(query) {
+        let search = queries::prepared_search(PreparedSearch {
+            failover: failover.map(str::to_owned),
+            ..request.clone()
+        });
+        let mut reply = reader.read(Authority::Caller, None, search.into()).await?;
+        if failover.is_some() && reader.translates_addresses() {
+            translate::to_wan(&mut reply.answer);
+        }
+        reply.typed()?.answer
+    } else {
+        let health = health_query(query, request.connect);
+        read(reader, Authority::of(query), failover, health).await?
+    };
+    instances.retain(|entry| matches(query, entry));
+    Ok(instances)
 }
 
-impl<E: From<rpc::Error> + Send> Search<'_, E> {
-    /// The matching instances in one datacenter. If the query's token is hidden from this agent, a server runs the search.
-    async fn run<R: Reader<Error = E>>(
-        &mut self,
-        reader: &mut R,
-        failover: Option<&str>,
-    ) -> Result<Vec<ServiceHealth>, E> {
-        let mut refusal = None;
-        if has_hidden_token(self.query) {
-            let search = Query::PreparedSearch(Box::new(PreparedSearch {
-                failover: failover.map(str::to_owned),
-                ..self.request.clone()
-            }));
-            let found = reader.read(Authority::Caller, None, search).await;
-            match found {
-                Ok(mut reply) => {
-                    if failover.is_some() && reader.translates_addresses() {
-                        translate::to_wan(&mut reply.answer);
-                    }
-                    return self.matching(reply.answer);
-                }
-                // Servers before 0.5.0 do not support this request, so fall back to the caller's token.
-                Err(error) => refusal = Some(error),
-            }
-        }
-
-        let health = health_query(self.query, self.request.connect);
-        let reply = reader
-            .read(Authority::of(self.query), failover, health)
-            .await?;
-        if reply.filtered {
-            self.refusal = refusal;
-        }
-        self.matching(reply.answer)
-    }
-
-    fn matching(&self, answer: Answer) -> Result<Vec<ServiceHealth>, E> {
-        let mut instances = query_result::service_health(answer)?;
-        instances.retain(|entry| matches(self.query, entry));
-        Ok(instances)
-    }
+/// [`Reader::read`], with the type of the query's result.
+async fn read<R: Reader, T: FromAnswer>(
+    reader: &mut R,
+    authority: Authority<'_>,
+    failover: Option<&str>,
+    query: TypedQuery<T>,
+) -> Result<T, R::Error> {
+    let reply = reader.read(authority, failover, query.into()).await?;
+    Ok(reply.typed()?.answer)
 }

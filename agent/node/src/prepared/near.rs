@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use agent_state::{Answer, SearchOrigin, ServiceHealth};
+use agent_state::queries::AddressOwners;
+use agent_state::{NodeCoordinate, SearchOrigin, ServiceHealth};
 use agent_types::coordinate::RttOrder;
 
 /// Resolves the `Near` value of a query, given this agent's node name and the client's address.
@@ -16,19 +17,16 @@ pub fn origin(near: &str, agent: &str, client: Option<&str>) -> Option<SearchOri
     })
 }
 
-/// The name of the first node in an [`Answer::AddressOwners`].
-pub fn owner(answer: &Answer) -> Option<String> {
-    let Answer::AddressOwners { nodes, .. } = answer else {
-        return None;
-    };
-    Some(nodes.first()?.node.clone())
+/// The name of the first node with an address.
+pub(crate) fn owner(owners: &AddressOwners) -> Option<String> {
+    Some(owners.nodes.first()?.node.clone())
 }
 
 /// Returns the nodes of the instances, nearest to `from` first. Omits nodes whose distance is unknown. `from` itself comes first,
 /// even without a coordinate.
 pub(crate) fn ranking(
     from: &str,
-    coordinates: &Answer,
+    coordinates: &[Arc<NodeCoordinate>],
     instances: &[ServiceHealth],
 ) -> Vec<Arc<str>> {
     let nodes = instances
@@ -36,10 +34,10 @@ pub(crate) fn ranking(
         .map(|entry| Arc::<str>::from(entry.node.node.as_str()));
     let (mut ranking, mut others): (Vec<_>, Vec<_>) =
         nodes.partition(|node| node.eq_ignore_ascii_case(from));
-    if let Answer::Coordinates(rows) = coordinates
-        && let Some(order) =
-            RttOrder::new(from, rows.iter().map(|row| (row.node.as_str(), &row.place)))
-    {
+    let places = coordinates
+        .iter()
+        .map(|row| (row.node.as_str(), &row.place));
+    if let Some(order) = RttOrder::new(from, places) {
         others.retain(|node| order.knows(node));
         order.sort(&mut others, |node| node.as_ref());
         ranking.append(&mut others);

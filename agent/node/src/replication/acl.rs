@@ -5,12 +5,11 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::{Position, VerifiedPrimary, WAIT_MAX, apply_all};
-use crate::{Error, ReadOptions, Reply, Route, Server, query_result};
+use crate::{Error, ReadOptions, Route, Server};
 use agent_acl::replication::{ReplicationStatus, Rows, steps};
 use agent_rpc::ReplicationProblem;
-use agent_state::{
-    AclAnswer, AclCommand, AclPolicy, AclQuery, AclRole, AclToken, Command, Query, TokenFilter,
-};
+use agent_state::queries::{self, AclRow, AclRows, TypedQuery};
+use agent_state::{AclCommand, AclToken, Command, TokenFilter};
 
 use std::sync::Arc;
 
@@ -72,9 +71,7 @@ async fn replicate_acl(
         },
         ..ReadOptions::default()
     };
-    let index = primary
-        .read_untyped(Query::Acl(AclQuery::Grants), options)
-        .await?;
+    let index = primary.read(queries::acl_grants(), options).await?;
     let index = index.index;
 
     // Tables that were never written have the index 1.
@@ -84,19 +81,14 @@ async fn replicate_acl(
         own_route.write(Command::Acl(step)).await?;
     }
 
-    let ask = async |query| {
-        primary
-            .read_untyped(Query::Acl(query), ReadOptions::default())
-            .await
-    };
     // Read tokens first. The roles and policies that a token refers to were written before it, so the later reads include them.
     let (tokens, tokens_index) = if copies_tokens {
-        tokens(ask(AclQuery::Tokens(TokenFilter::default())).await?)?
+        read_rows(primary, queries::acl_tokens(TokenFilter::default())).await?
     } else {
         (Vec::new(), 0)
     };
-    let (roles, roles_index) = roles(ask(AclQuery::Roles(None)).await?)?;
-    let (policies, policies_index) = policies(ask(AclQuery::Policies).await?)?;
+    let (roles, roles_index) = read_rows(primary, queries::acl_roles(None)).await?;
+    let (policies, policies_index) = read_rows(primary, queries::acl_policies()).await?;
     let wanted = Rows {
         policies,
         roles,
@@ -112,7 +104,7 @@ async fn replicate_acl(
         return Ok((Position::default(), (0, 0, 0)));
     }
 
-    let local = server.local_rows()?;
+    let local = server.local_rows();
     let steps = steps(&wanted, &local, server.env.clock.unix_ms());
     let steps = steps.into_iter().map(|step| {
         tracing::debug!(target: "acl", "replication: {step:?}");
@@ -127,28 +119,13 @@ async fn replicate_acl(
     Ok((position, (policies_index, roles_index, tokens_index)))
 }
 
-fn acl(reply: Reply) -> Result<(AclAnswer, u64), Error> {
-    Ok((query_result::acl(reply.answer)?, reply.index))
-}
-
-fn policies(reply: Reply) -> Result<(Vec<Arc<AclPolicy>>, u64), Error> {
-    match acl(reply)? {
-        (AclAnswer::Policies(rows), index) => Ok((rows, index)),
-        _ => Err(Error::UNEXPECTED_RESPONSE),
-    }
-}
-
-fn roles(reply: Reply) -> Result<(Vec<Arc<AclRole>>, u64), Error> {
-    match acl(reply)? {
-        (AclAnswer::Roles(rows, _), index) => Ok((rows, index)),
-        _ => Err(Error::UNEXPECTED_RESPONSE),
-    }
-}
-
-fn tokens(reply: Reply) -> Result<(Vec<Arc<AclToken>>, u64), Error> {
-    let (answer, index) = acl(reply)?;
-    let (rows, _) = answer.into_tokens().ok_or(Error::UNEXPECTED_RESPONSE)?;
-    Ok((rows, index))
+/// Reads ACL objects from the leader, and returns them with their index.
+async fn read_rows<K: AclRow>(
+    route: Route<'_>,
+    query: TypedQuery<AclRows<K>>,
+) -> Result<(Vec<Arc<K>>, u64), Error> {
+    let reply = route.read(query, ReadOptions::default()).await?;
+    Ok((reply.answer.rows, reply.index))
 }
 
 impl Server {
@@ -181,24 +158,14 @@ impl Server {
     }
 
     /// The policies, roles and tokens of this datacenter.
-    fn local_rows(&self) -> Result<Rows, Error> {
+    fn local_rows(&self) -> Rows {
         let store = self.shared.load();
-        let ask = |query| query_result::acl(store.query(&Query::Acl(query)));
-        match (
-            ask(AclQuery::Policies)?,
-            ask(AclQuery::Roles(None))?,
-            ask(AclQuery::Tokens(TokenFilter::default()))?,
-        ) {
-            (
-                AclAnswer::Policies(policies),
-                AclAnswer::Roles(roles, _),
-                AclAnswer::Tokens(tokens, _),
-            ) => Ok(Rows {
-                policies,
-                roles,
-                tokens,
-            }),
-            _ => Err(Error::UNEXPECTED_RESPONSE),
+        Rows {
+            policies: store.read(&queries::acl_policies()).rows,
+            roles: store.read(&queries::acl_roles(None)).rows,
+            tokens: store
+                .read(&queries::acl_tokens(TokenFilter::default()))
+                .rows,
         }
     }
 }

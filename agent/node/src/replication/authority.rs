@@ -6,12 +6,12 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::{Position, VerifiedPrimary, WAIT_MAX};
-use crate::{Error, ReadOptions, Route, Server, query_result};
+use crate::{Error, ReadOptions, Route, Server};
 use agent_ca::secondary::{self, Step};
 use agent_ca::settings::KeyKind;
 use agent_raft::run_blocking;
 use agent_rpc::{ReplicationProblem, call};
-use agent_state::{CaCommand, CaRoots, Command, Outcome, Query};
+use agent_state::{CaCommand, CaRoots, Command, Outcome, queries};
 
 /// Maximum number of attempts to apply one CA change. An attempt fails if another CA change is applied first.
 const ATTEMPTS_MAX: usize = 5;
@@ -33,8 +33,8 @@ pub(super) async fn follow_primary_ca(
         wait: Duration::from_millis(left).min(WAIT_MAX),
         ..ReadOptions::default()
     };
-    let reply = primary.read_untyped(Query::CaRoots, options).await?;
-    let roots = query_result::ca_roots(reply.answer)?;
+    let reply = primary.read(queries::ca_roots(), options).await?;
+    let roots = reply.answer;
     verified.confirm(primary, server).await?;
 
     for _ in 0..ATTEMPTS_MAX {

@@ -8,15 +8,16 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::{WAIT_MAX, key};
-use crate::{Caller, Consistency, Error, ReadOptions, Route, Server, query_result};
+use crate::{Caller, Consistency, Error, ReadOptions, Route, Server};
 use agent_ca::intermediate_validity;
 use agent_config::AclReplication;
 use agent_gossip::affiliation::{cluster_of, restored_from};
 use agent_gossip::{Member, Status};
 use agent_rpc::ReplicationProblem;
+use agent_state::queries::{self, AclRow, AclRows, FromAnswer, TypedQuery};
 use agent_state::{
-    ANONYMOUS_ACCESSOR, AclAnswer, AclQuery, Answer, Command, Feature, GLOBAL_MANAGEMENT,
-    GLOBAL_READ_ONLY, PrimaryLineage, Query, Store, TokenFilter, entries,
+    ANONYMOUS_ACCESSOR, AclToken, Command, ConfigEntry, Feature, GLOBAL_MANAGEMENT,
+    GLOBAL_READ_ONLY, PrimaryLineage, Store, TokenFilter, entries,
 };
 
 /// Maximum number of cluster IDs in the primary's lineage. Each rebuild of the primary adds one.
@@ -129,14 +130,12 @@ impl Route<'_> {
     }
 
     async fn primary_cluster(&self) -> Result<Uuid, Error> {
-        match self.read_in_primary(Query::ClusterId).await? {
-            Answer::ClusterId(Some(id)) => Ok(id),
-            _ => Err(Error::NoLeader),
-        }
+        let id = self.read_in_primary(queries::cluster_id()).await?;
+        id.ok_or(Error::NoLeader)
     }
 
     /// Reads in the primary datacenter without a token, because a rebuilt primary knows no tokens.
-    async fn read_in_primary(&self, query: Query) -> Result<Answer, Error> {
+    async fn read_in_primary<T: FromAnswer>(&self, query: TypedQuery<T>) -> Result<T, Error> {
         let config = &self.router.config;
         let agent = self.scope.with_caller(Caller::Agent);
         let primary = agent.for_datacenter(&config.primary_datacenter, config);
@@ -144,11 +143,7 @@ impl Route<'_> {
             consistency: Consistency::Consistent,
             ..ReadOptions::default()
         };
-        Ok(self
-            .with(&primary)
-            .read_untyped(query, options)
-            .await?
-            .answer)
+        Ok(self.with(&primary).read(query, options).await?.answer)
     }
 }
 
@@ -211,7 +206,7 @@ async fn has_other_ca(route: Route<'_>, store: &Store) -> Result<Option<bool>, E
     if !route.router.config.connect.enabled || !has_intermediate(store) {
         return Ok(None);
     }
-    let roots = query_result::ca_roots(route.read_in_primary(Query::CaRoots).await?)?;
+    let roots = route.read_in_primary(queries::ca_roots()).await?;
     // The trust domain alone proves nothing, because the configuration can set it.
     let mut own_roots = store.ca_roots().iter();
     Ok(Some(
@@ -232,28 +227,50 @@ async fn has_other_acls(
     {
         return Ok(None);
     }
-    let mut has_objects = false;
-    let tokens = AclQuery::Tokens(TokenFilter::default());
-    for query in [AclQuery::Policies, AclQuery::Roles(None), tokens].map(Query::Acl) {
-        let own = replicated_ids(store.query(&query));
-        if own.is_empty() {
-            continue;
-        }
-        let found = route.read_untyped(query, ReadOptions::default()).await?;
-        if !own.is_disjoint(&replicated_ids(found.answer)) {
-            return Ok(Some(false));
-        }
-        has_objects = true;
+
+    let policies =
+        has_other_rows(route, store, queries::acl_policies(), |row| Some(row.id)).await?;
+    if policies == Some(false) {
+        return Ok(policies);
     }
-    Ok(has_objects.then_some(true))
+    let roles = has_other_rows(route, store, queries::acl_roles(None), |row| Some(row.id)).await?;
+    if roles == Some(false) {
+        return Ok(roles);
+    }
+    let query = queries::acl_tokens(TokenFilter::default());
+    let global_id = |row: &AclToken| (!row.local).then_some(row.accessor);
+    let tokens = has_other_rows(route, store, query, global_id).await?;
+    Ok(tokens.or(roles).or(policies))
+}
+
+/// Whether the primary has none of the replicated ACL objects of one kind; `None` if none were replicated. `id_of` returns `None`
+/// for an object that is never replicated. The objects that every cluster has do not count.
+async fn has_other_rows<K: AclRow>(
+    route: Route<'_>,
+    store: &Store,
+    query: TypedQuery<AclRows<K>>,
+    id_of: fn(&K) -> Option<Uuid>,
+) -> Result<Option<bool>, Error> {
+    let replicated_ids = |found: AclRows<K>| -> BTreeSet<Uuid> {
+        found
+            .rows
+            .iter()
+            .filter_map(|row| id_of(row))
+            .filter(|id| ![GLOBAL_MANAGEMENT, GLOBAL_READ_ONLY, ANONYMOUS_ACCESSOR].contains(id))
+            .collect()
+    };
+    let own = replicated_ids(store.read(&query));
+    if own.is_empty() {
+        return Ok(None);
+    }
+    let found = route.read(query, ReadOptions::default()).await?;
+    Ok(Some(own.is_disjoint(&replicated_ids(found.answer))))
 }
 
 /// Whether this datacenter has replicated config entries, and the primary has none of them.
 async fn has_other_entries(route: Route<'_>, store: &Store) -> Result<bool, Error> {
-    let query = Query::Entries {
-        kind: String::new(),
-    };
-    let mut own = entry_keys(store.query(&query));
+    let query = queries::entries(String::new());
+    let mut own = entry_keys(&store.read(&query));
     // A datacenter with its own CA or ACLs is a former primary, so its config entries were not replicated.
     let has_own_ca = !store.ca_roots().is_empty() && !has_intermediate(store);
     if own.is_empty() || has_own_ca || store.acl().bootstrapped() != 0 {
@@ -265,39 +282,16 @@ async fn has_other_entries(route: Route<'_>, store: &Store) -> Result<bool, Erro
     if own.iter().any(is_named) {
         own.retain(is_named);
     }
-    let found = route.read_untyped(query, ReadOptions::default()).await?;
-    Ok(!found.filtered && own.is_disjoint(&entry_keys(found.answer)))
+    let found = route.read(query, ReadOptions::default()).await?;
+    Ok(!found.filtered && own.is_disjoint(&entry_keys(&found.answer)))
 }
 
-/// The keys of the config entries in an answer.
-fn entry_keys(answer: Answer) -> BTreeSet<(String, String)> {
-    let Answer::Entries(rows) = answer else {
-        return BTreeSet::new();
-    };
+fn entry_keys(rows: &[Arc<ConfigEntry>]) -> BTreeSet<(String, String)> {
     rows.iter().map(|row| key(row)).collect()
 }
 
-/// The IDs of the policies, roles or global tokens in an answer, without those that every cluster has.
-fn replicated_ids(answer: Answer) -> BTreeSet<Uuid> {
-    let mut ids: BTreeSet<Uuid> = match answer {
-        Answer::Acl(AclAnswer::Policies(rows)) => rows.iter().map(|row| row.id).collect(),
-        Answer::Acl(AclAnswer::Roles(rows, _)) => rows.iter().map(|row| row.id).collect(),
-        Answer::Acl(other) => {
-            let (rows, _) = other.into_tokens().unwrap_or_default();
-            let global = rows.iter().filter(|row| !row.local);
-            global.map(|row| row.accessor).collect()
-        }
-        _ => BTreeSet::new(),
-    };
-    ids.retain(|id| ![GLOBAL_MANAGEMENT, GLOBAL_READ_ONLY, ANONYMOUS_ACCESSOR].contains(id));
-    ids
-}
-
 fn has_replicated_data(route: Route<'_>, store: &Store) -> bool {
-    let entries = store.query(&Query::Entries {
-        kind: String::new(),
-    });
-    matches!(entries, Answer::Entries(rows) if !rows.is_empty())
+    !store.read(&queries::entries(String::new())).is_empty()
         || (route.router.config.acl_replication() != AclReplication::None
             && !store.acl().is_empty())
 }

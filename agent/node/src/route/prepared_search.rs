@@ -1,13 +1,15 @@
 //! Runs a prepared query's search with the query's token, on behalf of agents that may not see the token.
 
+use std::sync::Arc;
+
 use futures::future::BoxFuture;
 
 use crate::prepared::{health_query, matches, near, render};
 use crate::{Caller, Error, ReadOptions, Reply, Route, Server};
-use agent_state::{Answer, PreparedSearch, Query, SearchOrigin};
+use agent_state::{Answer, PreparedQuery, PreparedSearch, SearchOrigin, queries};
 
 impl<'a> Route<'a> {
-    /// Answers [`Query::PreparedSearch`]. The reply contains only instances that executing the prepared query could also return.
+    /// Answers [`agent_state::Query::PreparedSearch`]. The reply contains only instances that executing the prepared query could also return.
     ///
     /// # Errors
     /// [`Error::NoLeader`] if another server must answer.
@@ -18,18 +20,20 @@ impl<'a> Route<'a> {
         options: &'a ReadOptions,
     ) -> BoxFuture<'a, Result<Reply, Error>> {
         Box::pin(async move {
-            let lookup = Query::PreparedQuery {
-                id_or_name: search.name.clone(),
-            };
+            let lookup = queries::prepared_query(search.name.clone());
             let at_once = ReadOptions {
                 min_index: 0,
                 ..options.clone()
             };
-            let found = server.read_for(&Caller::Agent, &lookup, &at_once).await?;
-            if found.index(&lookup) < search.modify_index && !server.leads() {
+            let found = server
+                .read_for(&Caller::Agent, lookup.query(), &at_once)
+                .await?;
+            if found.index(lookup.query()) < search.modify_index && !server.leads() {
                 return Err(Error::NoLeader);
             }
-            let Answer::PreparedQuery(Some(query)) = found.reply_here(&lookup).answer else {
+            let definition: Reply<Option<Arc<PreparedQuery>>> =
+                found.reply_here(lookup.query()).typed()?;
+            let Some(query) = definition.answer else {
                 return Err(Error::Refused("Query not found".to_owned()));
             };
             let query = render(&query, &search.name)?;
@@ -52,29 +56,25 @@ impl<'a> Route<'a> {
             let scope = scope.without_rate_limits();
             let route = self.with(&scope);
             let mut reply = route
-                .read_untyped(health_query(&query, search.connect), options.clone())
+                .read(health_query(&query, search.connect), options.clone())
                 .await?;
-            if let Answer::ServiceHealth(instances) = &mut reply.answer {
-                instances.retain(|entry| matches(&query, entry));
-                if let Some(origin) = search.origin.clone() {
-                    let from = match origin {
-                        SearchOrigin::Node(name) => Some(name),
-                        SearchOrigin::Address(address) => near::owner(
-                            &route
-                                .read_untyped(Query::AddressOwners { address }, at_once.clone())
-                                .await?
-                                .answer,
-                        ),
-                    };
-                    let coordinates = route
-                        .read_untyped(Query::Coordinates, at_once.clone())
-                        .await?
-                        .answer;
-                    let ranking = from.map(|from| near::ranking(&from, &coordinates, instances));
-                    reply.answer = Answer::Keys(ranking.unwrap_or_default());
+            reply.answer.retain(|entry| matches(&query, entry));
+
+            let from = match search.origin.clone() {
+                None => return Ok(reply.map(Answer::ServiceHealth)),
+                Some(SearchOrigin::Node(name)) => Some(name),
+                Some(SearchOrigin::Address(address)) => {
+                    let owners = route
+                        .read(queries::address_owners(address), at_once.clone())
+                        .await?;
+                    near::owner(&owners.answer)
                 }
-            }
-            Ok(reply)
+            };
+            let coordinates = route.read(queries::coordinates(), at_once).await?.answer;
+            Ok(reply.map(|instances| {
+                let ranking = from.map(|from| near::ranking(&from, &coordinates, &instances));
+                Answer::Keys(ranking.unwrap_or_default())
+            }))
         })
     }
 }

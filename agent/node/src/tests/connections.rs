@@ -265,7 +265,7 @@ async fn server_reports_that_it_has_no_leader_after_the_quorum_is_lost() {
             consistency: Consistency::Stale,
             ..ReadOptions::default()
         };
-        let reply = survivor.read_untyped(Query::Noop, stale).await.unwrap();
+        let reply = survivor.read(queries::noop(), stale).await.unwrap();
         assert!(!reply.known_leader && !reply.last_contact.is_zero());
         // `NoLeader` guarantees that the write was not applied.
         assert_eq!(put(&survivor, "k").await, Err(Error::NoLeader));

@@ -110,11 +110,8 @@ async fn blocking_query_and_later_writes_fail_over_from_a_silent_server() {
         other.membership().join_wan(&address).await.unwrap();
     }
     let remote = other.for_datacenter("dc1");
-    let query = || Query::KvGet { key: "new".into() };
-    let before = remote
-        .read_untyped(query(), ReadOptions::default())
-        .await
-        .unwrap();
+    let query = || queries::kv_get("new".into());
+    let before = remote.read(query(), ReadOptions::default()).await.unwrap();
     connect_and_freeze(&other, &net).await;
     let wan = other.membership().wan.as_ref().unwrap();
     wan.prefer_server("dc1", net.address);
@@ -124,11 +121,8 @@ async fn blocking_query_and_later_writes_fail_over_from_a_silent_server() {
         wait: HANG * 2,
         ..ReadOptions::default()
     };
-    let reply = tokio::time::timeout(HANG, remote.read_untyped(query(), options)).await;
-    assert!(matches!(
-        reply.unwrap().unwrap().answer,
-        Answer::Kv(Some(_))
-    ));
+    let reply = tokio::time::timeout(HANG, remote.read(query(), options)).await;
+    assert!(reply.unwrap().unwrap().answer.is_some());
     wan.prefer_server("dc1", net.address);
     assert_eq!(put(&remote, "later").await, Ok(Outcome::Bool(true)));
     tokio::join!(leader.shutdown(), follower.shutdown(), other.shutdown());

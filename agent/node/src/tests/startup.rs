@@ -83,10 +83,7 @@ async fn initial_management_token_exists_before_the_first_node_is_in_the_catalog
     let more = format!(r#", "bootstrap": true, "acl": {acl}"#);
     let a = fixture.start(1, &more).await;
     let shared = &a.inner.server.as_ref().unwrap().shared;
-    let node = || match shared.load().query(&Query::Node { node: "n1".into() }) {
-        Answer::Node(node) => node,
-        other => panic!("{other:?}"),
-    };
+    let node = || shared.load().read(&queries::node("n1".into()));
     until("n1 is in the catalog", async || node().is_some()).await;
     let token = shared.load().acl().token_of("secret").unwrap();
     assert!(token.create_index < node().unwrap().create_index);

@@ -2,15 +2,14 @@
 
 use std::net::IpAddr;
 
-use super::Lookup;
+use super::{Lookup, Reader};
 use crate::dns::answer::{Content, RecordBuilder};
-use crate::dns::{Api, Reader};
 use crate::prepared::{self, Authority, Outcome, near};
 use crate::rpc::{self, Reply};
 use agent_state::Query;
 use agent_types::Secret;
 
-impl<A: Api> Lookup<A> {
+impl Lookup {
     /// Executes a prepared query. `client` is the client's address.
     pub(super) async fn prepared(
         &self,
@@ -60,9 +59,9 @@ impl<A: Api> Lookup<A> {
 }
 
 /// Performs the reads of a prepared query according to the DNS settings.
-struct DnsReader<'a, A>(&'a Lookup<A>);
+struct DnsReader<'a>(&'a Lookup);
 
-impl<A: Api> prepared::Reader for DnsReader<'_, A> {
+impl prepared::Reader for DnsReader<'_> {
     type Error = rpc::Error;
 
     fn datacenter(&self) -> &str {
@@ -74,7 +73,8 @@ impl<A: Api> prepared::Reader for DnsReader<'_, A> {
     }
 
     async fn datacenters(&self) -> Result<Vec<String>, rpc::Error> {
-        self.0.api.datacenters().await
+        let all = self.0.node.datacenters().await?;
+        Ok(all.into_iter().map(|datacenter| datacenter.name).collect())
     }
 
     async fn read(
@@ -85,6 +85,6 @@ impl<A: Api> prepared::Reader for DnsReader<'_, A> {
     ) -> Result<Reply, rpc::Error> {
         let remote = failover.map(|datacenter| self.0.at(datacenter.to_owned()));
         let lookup = remote.as_ref().unwrap_or(self.0);
-        lookup.read_as(self.0.reader_with(authority), query).await
+        lookup.read_as(&self.0.reader_with(authority), &query).await
     }
 }

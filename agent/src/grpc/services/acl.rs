@@ -9,7 +9,7 @@ use tonic::Status;
 use super::check_scope;
 use crate::node::{Error, Node, ReadOptions};
 use agent_acl::login::Login;
-use agent_state::{AclQuery, AclToken, Query};
+use agent_state::{AclToken, queries};
 use agent_types::Secret;
 
 /// Maximum time to wait for this server to apply a new token.
@@ -121,6 +121,6 @@ async fn wait_until_applied(agent: &Node, token: &AclToken) {
     let agent = agent.clone().without_rate_limits();
     // Ignore errors: the token has been created either way.
     let _ = agent
-        .read_untyped(Query::Acl(AclQuery::Token(token.accessor)), options)
+        .read(queries::acl_token(token.accessor), options)
         .await;
 }

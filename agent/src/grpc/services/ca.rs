@@ -12,7 +12,7 @@ use super::watch;
 use crate::ca::{self, spiffe};
 use crate::grpc::call::Messages;
 use crate::node::{Error, Node};
-use agent_state::{Answer, CaRoot, Query};
+use agent_state::{CaRoot, CaRoots, queries};
 
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct WatchRootsResponse {
@@ -62,7 +62,7 @@ pub(crate) async fn watch_roots(
     agent: &Node,
 ) -> Result<Messages<WatchRootsResponse>, Status> {
     require_connect(node)?;
-    watch(node, agent, Query::CaRoots, roots).await
+    watch(node, agent, queries::ca_roots(), roots).await
 }
 
 /// `Sign`: signs a certificate request. Needs write access to the service or node that the request names.
@@ -96,11 +96,9 @@ fn sign_status(error: Error) -> Status {
     }
 }
 
-fn roots(answer: Answer) -> Result<WatchRootsResponse, Status> {
+fn roots(found: CaRoots) -> Result<WatchRootsResponse, Status> {
     let uninitialized = || Status::failed_precondition(ca::Error::Uninitialized.to_string());
-    let Answer::CaRoots(found) = answer else {
-        return Err(uninitialized());
-    };
+
     Ok(WatchRootsResponse {
         active_root_id: found.active().ok_or_else(uninitialized)?.id.clone(),
         trust_domain: spiffe::trust_domain(found.cluster_id.ok_or_else(uninitialized)?),

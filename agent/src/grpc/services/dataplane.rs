@@ -14,7 +14,7 @@ use crate::node::Node;
 use agent_acl::{Access, Resource};
 use agent_state::entries::chain::EntryLookup;
 use agent_state::entries::{self, central_config};
-use agent_state::{Answer, ConfigEntry, Query, ServicesOfNode};
+use agent_state::{ConfigEntry, ServicesOfNode, queries};
 use agent_xds::admin_log as envoy_admin_log;
 
 /// Each value of `DataplaneFeatures`, and whether it is supported: watching servers, signing certificates, Envoy's
@@ -90,7 +90,7 @@ struct Defaults(Vec<Arc<ConfigEntry>>);
 /// `GetSupportedDataplaneFeatures`.
 pub(crate) async fn features(node: &Node) -> Result<FeaturesResponse, Status> {
     // This read is made only so that the call is rate-limited. An overloaded server then sends new dataplanes to another server.
-    read_stale(node, Query::CaRoots).await?;
+    read_stale(node, queries::ca_roots()).await?;
     require_any_token(node).await?;
     let features = FEATURES.map(|(name, supported)| Feature { name, supported });
     Ok(FeaturesResponse {
@@ -157,30 +157,23 @@ async fn services_of_node(
             ));
         }
         ("", Ok(id)) => {
-            let meta = std::collections::BTreeMap::new();
-            let Answer::Nodes(nodes) = read_stale(agent, Query::Nodes { meta }).await? else {
-                return Err(not_found());
-            };
+            let nodes =
+                read_stale(agent, queries::nodes(std::collections::BTreeMap::new())).await?;
             let found = nodes.iter().find(|node| node.id == Some(id));
             found.ok_or_else(not_found)?.node.clone()
         }
         (name, _) => name.to_owned(),
     };
-    match read_stale(agent, Query::NodeServices { node }).await? {
-        Answer::NodeServices(Some(found)) => Ok(found),
-        _ => Err(not_found()),
-    }
+    let found = read_stale(agent, queries::node_services(node)).await?;
+    found.ok_or_else(not_found)
 }
 
 impl Defaults {
     async fn read(agent: &Node, service: &str) -> Result<Self, Status> {
         let mut all = Vec::new();
         for (kind, name) in [("proxy-defaults", "global"), ("service-defaults", service)] {
-            let kind = kind.to_owned();
-            let name = name.to_owned();
-            if let Answer::Entries(found) = read_stale(agent, Query::Entry { kind, name }).await? {
-                all.extend(found);
-            }
+            let query = queries::entry(kind.to_owned(), name.to_owned());
+            all.extend(read_stale(agent, query).await?);
         }
         Ok(Self(all))
     }

@@ -6,7 +6,6 @@ use prost::Message;
 use tonic::Status;
 
 use crate::dns::{Server, Transport};
-use crate::node::Node;
 use agent_types::Secret;
 
 #[derive(Message)]
@@ -26,7 +25,7 @@ pub(crate) struct QueryResponse {
 
 /// `Query`: answers with the permissions of the call's token, or else of the agent's DNS token.
 pub(crate) async fn query(
-    dns: &Server<Node>,
+    dns: &Server,
     token: &str,
     from: IpAddr,
     request: QueryRequest,

@@ -5,7 +5,7 @@ use tonic::Status;
 
 use crate::grpc::call::Messages;
 use crate::node::Node;
-use agent_state::{Answer, Query, ServiceHealth};
+use agent_state::{ServiceHealth, queries};
 
 #[derive(Message)]
 pub(crate) struct WatchServersRequest {
@@ -36,15 +36,8 @@ pub(crate) async fn watch(
     agent: &Node,
     WatchServersRequest { wan }: WatchServersRequest,
 ) -> Result<Messages<WatchServersResponse>, Status> {
-    let query = Query::ServiceHealth {
-        service: "consul".to_owned(),
-        tags: Vec::new(),
-        passing: false,
-    };
-    let view = move |answer: Answer| {
-        let Answer::ServiceHealth(instances) = answer else {
-            return Err(Status::internal("unexpected answer about servers"));
-        };
+    let query = queries::service_health("consul".to_owned(), Vec::new(), false);
+    let view = move |instances: Vec<ServiceHealth>| {
         let live = instances.iter().filter(|instance| is_live_server(instance));
         let servers = live.map(|instance| server(instance, wan)).collect();
         Ok(WatchServersResponse { servers })

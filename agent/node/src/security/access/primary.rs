@@ -13,13 +13,14 @@ use tokio::time::Instant;
 
 use super::resolver::REPORT_WAIT_MAX;
 use super::{Authorizer, Caller, UNKNOWN_TTL_MAX, allow_all_rules};
-use crate::{Error, ReadOptions, Route, query_result};
+use crate::{Error, ReadOptions, Reply, Route};
 use agent_acl::{SharedResolvedToken, TokenRules};
 use agent_config::{self as config, DownPolicy};
 use agent_env::with_jitter;
 use agent_rpc::Request;
 use agent_rpc::call;
-use agent_state::{ANONYMOUS_SECRET, Acl, AclNames, AclQuery, AclToken, Query, Stamped, Store};
+use agent_state::queries::{self, AclRows};
+use agent_state::{ANONYMOUS_SECRET, Acl, AclNames, AclToken, Stamped, Store};
 
 /// Maximum number of cached tokens.
 const CACHED_MAX: usize = 16 * 1024;
@@ -432,22 +433,23 @@ impl Route<'_> {
 
     /// Reads the caller's token with its own permissions: every token may read itself.
     async fn ask_primary_for_token(&self) -> Fetched {
-        let query = Query::Acl(AclQuery::SecretToken(self.scope.caller.secret().to_owned()));
+        let query = queries::acl_token_with_secret(self.scope.caller.secret().to_owned());
         let request = call::Read {
-            query,
+            query: query.into(),
             options: ReadOptions::default(),
         };
         let primary = &self.router.config.primary_datacenter;
         let asked = self.call_datacenter(primary, request, Instant::now() + FETCH_TIME_MAX);
-        let found = match asked
-            .await
-            .and_then(|reply| query_result::acl(reply.answer))
-        {
-            Ok(answer) => answer.into_tokens(),
+        let found: AclRows<AclToken> = match asked.await.and_then(Reply::typed) {
+            Ok(reply) => reply.answer,
             Err(Error::Denied(_)) => return Fetched::Missing,
             Err(error) => return Fetched::Failed(error),
         };
-        let (Some((tokens, all)), Some(server)) = (found, self.server()) else {
+        let AclRows {
+            rows: tokens,
+            names: all,
+        } = found;
+        let Some(server) = self.server() else {
             return Fetched::Failed(Error::UNEXPECTED_RESPONSE);
         };
         match tokens.into_iter().find(|token| !token.local) {

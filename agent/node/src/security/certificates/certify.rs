@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::{Caller, Error, Node, ReadOptions, Server};
 use agent_ca::{self as ca, spiffe};
 use agent_rpc::{Answer, Request};
-use agent_state::{self, CaRoots, Query};
+use agent_state::{self, CaRoots, Query, queries};
 use agent_tls::Tls;
 
 /// Error message of servers without `auto_encrypt.allow_tls`.
@@ -47,11 +47,9 @@ pub(crate) async fn follow_mesh_roots(server: Arc<Server>, tls: Arc<Tls>) {
     loop {
         let store = server.shared.load();
         let index = store.index_of(&Query::CaRoots);
-        let answer = store.query(&Query::CaRoots);
+        let roots = store.read(&queries::ca_roots());
         drop(store);
-        if let agent_state::Answer::CaRoots(roots) = answer {
-            set_mesh_roots(&tls, &roots);
-        }
+        set_mesh_roots(&tls, &roots);
         server
             .shared
             .changed_uncounted(&Query::CaRoots, index)

@@ -7,14 +7,14 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::certify::AUTO_ENCRYPT_DISABLED;
-use crate::{Consistency, Error, Node, ReadOptions, Route, Server, query_result};
+use crate::{Consistency, Error, Node, ReadOptions, Route, Server};
 use agent_acl::{Access, Resource};
 use agent_ca::{self as ca, Leaf, SharedLeaf, Signed, Update, spiffe};
 use agent_env::with_jitter;
 use agent_raft::run_blocking;
 use agent_rpc::{Answer, call};
 use agent_state::entries::gateways::{API, INGRESS};
-use agent_state::{self, CaCommand, CaRoots, Command, Outcome, Query, Store, WriteId};
+use agent_state::{CaCommand, CaRoots, Command, Outcome, Store, WriteId, queries};
 
 /// Pause after a failed renewal while the old certificate is still valid. A random time of up to the same length is added,
 /// because all agents of a cluster renew at about the same time when the root has changed.
@@ -156,9 +156,9 @@ impl LeafWatch {
             // The server that was asked may have just started, and not know the roots yet.
             _ => {
                 let reply = route
-                    .read_untyped(Query::CaRoots, ReadOptions::default())
+                    .read(queries::ca_roots(), ReadOptions::default())
                     .await?;
-                fresh = query_result::ca_roots(reply.answer)?;
+                fresh = reply.answer;
                 &fresh
             }
         };
@@ -181,8 +181,8 @@ impl Route<'_> {
             wait,
             max_stale: None,
         };
-        let reply = self.read_untyped(Query::CaRoots, options).await?;
-        Ok((query_result::ca_roots(reply.answer)?, reply.index))
+        let reply = self.read(queries::ca_roots(), options).await?;
+        Ok((reply.answer, reply.index))
     }
 
     /// Asks the leader to sign a certificate request (PKCS #10, DER), with the permissions of this route.
@@ -193,11 +193,9 @@ impl Route<'_> {
 
 /// Whether a service is a gateway for clients outside the mesh.
 fn has_ingress_entry(store: &Store, service: &str) -> bool {
-    [INGRESS, API].into_iter().any(|kind| {
-        let kind = kind.to_owned();
-let name = service.to_owned();
-        matches!(store.query(&Query::Entry { kind, name }), agent_state::Answer::Entries(found) if !found.is_empty())
-    })
+    [INGRESS, API]
+        .into_iter()
+        .any(|kind| store.entry(kind, service).is_some())
 }
 
 /// Whether this is a client agent whose cache cannot refresh the CA roots.
@@ -206,7 +204,7 @@ async fn is_client_without_leader(route: Route<'_>) -> bool {
     let cache = Some(crate::CacheControl::default());
     !route.router.config.server
         && route
-            .find(&Query::CaRoots, &options, cache)
+            .find(queries::ca_roots().query(), &options, cache)
             .await
             .is_ok_and(|found| !found.known_leader)
 }

@@ -11,14 +11,13 @@ use std::time::Duration;
 use tokio::time::sleep;
 use tokio_rustls::rustls;
 
-use crate::{
-    AgentTokens, Caller, Error, Health, Membership, ReadOptions, Router, Scope, query_result,
-};
+use crate::{AgentTokens, Caller, Error, Health, Membership, ReadOptions, Router, Scope};
 use agent_ca::{self as ca, Signed, spiffe};
 use agent_config::Config;
 use agent_env::{Backoff, Env, with_jitter};
 use agent_raft::transport::{self, Pool, Purpose};
 use agent_rpc::{Call, Request, Response, call};
+use agent_state::queries::FromAnswer as _;
 use agent_state::{CaRoots, Query};
 use agent_tls::Tls;
 use agent_tls::expiry::ExpiryWarnings;
@@ -159,8 +158,8 @@ impl CertificateRenewal {
             options: ReadOptions::default(),
         };
         let reply = self.call(server, pool, read).await?;
-        let roots = query_result::ca_roots(reply.answer)
-            .map_err(|_| RequestError::UnexpectedResponse(server))?;
+        let roots =
+            CaRoots::from_answer(reply.answer).ok_or(RequestError::UnexpectedResponse(server))?;
 
         let requested = self
             .signing_request(&roots)
