@@ -144,11 +144,6 @@ impl SyncState {
                 .collect();
             due.retain(|change| {
                 let due = self.retry_of(change).and_then(|retry| retry.due);
-                // Retry a fallback removal only after the status update has been denied again. If the token has been fixed in the
-                // meantime, the status must be written and nothing removed.
-                if change.is_fallback {
-                    return due.is_none();
-                }
                 let later = due.filter(|at| *at > now);
                 plan.retry_at = plan.retry_at.into_iter().chain(later).min();
                 later.is_none()
@@ -363,12 +358,6 @@ impl SyncState {
         retry.refusal = refusal;
         retry.is_refused = true;
         retry.due = Some(pacing.now + pause);
-
-        if let Some(row) = retry.change.fallback.clone()
-            && let Some(removal) = self.retries.get_mut(&(row, true))
-        {
-            removal.due = None;
-        }
     }
 
     /// Records that the catalog lacks the service of a check. Returns whether the service had been confirmed to exist.

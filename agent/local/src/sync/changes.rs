@@ -55,12 +55,6 @@ pub(super) struct Change {
     obeys_limit: bool,
     /// Stale catalog rows that this change overwrites. They are removed if the change is refused.
     outdates: Vec<Row>,
-    /// The row to remove instead if ACLs deny this status update. The removal has the same effect on traffic, and older servers
-    /// let the agent token make no other write. That applies to failures on servers before 0.5.0, and to recoveries on servers
-    /// before 0.6.0.
-    pub(super) fallback: Option<Row>,
-    /// Whether this change is the `fallback` removal of another change.
-    pub(super) is_fallback: bool,
 }
 
 impl Change {
@@ -85,7 +79,6 @@ impl Change {
         has_same_content
             && (&self.tokens, self.obeys_limit) == (&other.tokens, other.obeys_limit)
             && self.outdates == other.outdates
-            && (&self.fallback, self.is_fallback) == (&other.fallback, other.is_fallback)
     }
 
     /// Whether the next token is tried after a refusal with this `cause`.
@@ -93,10 +86,16 @@ impl Change {
         cause == Cause::Acl || !self.obeys_limit
     }
 
-    /// Whether an agent token with `node:write` would be enough to write this change, even on 0.5.0 servers.
+    /// Whether an agent token with `node:write` would be enough to write this change.
     pub(super) fn needs_agent_token(&self) -> bool {
-        let is_of_node = self.service_name.is_empty();
-        if is_of_node || self.is_bad_news || self.content == Content::Removal {
+        let writes_service = matches!(
+            self.content,
+            Content::Rows {
+                service: Some(_),
+                ..
+            }
+        );
+        if !writes_service || self.is_bad_news {
             self.tokens.contains(&CatalogToken::Agent)
         } else {
             self.tokens == [CatalogToken::Agent]
@@ -175,7 +174,6 @@ pub(super) fn changes(
     let mut obsolete = Vec::new();
     // The services, or the node, with a critical check whose write was refused.
     let mut down = BTreeSet::new();
-    let mut failed = BTreeSet::new();
     for (_, own, theirs) in outer_join(&table.checks, &confirmed.checks) {
         let Some(own) = own else {
             obsolete.extend(theirs);
@@ -204,15 +202,6 @@ pub(super) fn changes(
         }
         if holds_up_others && cause.is_some() && own.row.status == CheckStatus::Critical {
             down.insert(service);
-        }
-        let fallback = if is_denied {
-            change.fallback.as_ref()
-        } else {
-            None
-        };
-        match fallback {
-            Some(Row::Check(_)) => obsolete.extend(theirs),
-            instance => failed.extend(instance.cloned()),
         }
         all.push(change);
     }
@@ -250,10 +239,6 @@ pub(super) fn changes(
         _ => change.service_name.is_empty() || !down.contains(""),
     });
 
-    all.extend(failed.difference(&removals).map(|row| Change {
-        is_fallback: true,
-        ..diff.removal(row.clone())
-    }));
     all.extend(removals.into_iter().map(|row| diff.removal(row)));
 
     obsolete.retain(|check| {
@@ -265,7 +250,6 @@ pub(super) fn changes(
     all.extend(obsolete.into_iter().map(|check| Change {
         // Removing a critical check makes an instance healthier, so it must not be written before changes that report failures.
         priority: Priority::Normal,
-        is_fallback: table.checks.contains_key(&check.row.check_id),
         ..diff.removal(Row::Check(check.row.check_id.clone()))
     }));
     all
@@ -299,8 +283,6 @@ impl Diff<'_> {
             tokens: vec![CatalogToken::Agent],
             obeys_limit: true,
             outdates: Vec::new(),
-            fallback: None,
-            is_fallback: false,
         })
     }
 
@@ -328,8 +310,6 @@ impl Diff<'_> {
             tokens: self.table.tokens_of_service(own),
             obeys_limit: true,
             outdates,
-            fallback: None,
-            is_fallback: false,
         }
     }
 
@@ -355,8 +335,6 @@ impl Diff<'_> {
             tokens: self.tokens_of_check(own),
             obeys_limit: !self.is_failure(own),
             outdates: Vec::from_iter(self.moved(own)),
-            fallback: self.fallback(own),
-            is_fallback: false,
         }
     }
 
@@ -380,22 +358,6 @@ impl Diff<'_> {
             distinct([registered, lent, service])
         } else {
             distinct([registered, lent])
-        }
-    }
-
-    /// See [`Change::fallback`]. A warning status has no fallback, because removing the check would invalidate sessions.
-    fn fallback(&self, own: &LocalCheck) -> Option<Row> {
-        let was_critical = self
-            .listed(own)
-            .is_some_and(|theirs| theirs.row.status == CheckStatus::Critical);
-        if own.row.service_id.is_empty() {
-            None
-        } else if was_critical {
-            self.is_recovery(own)
-                .then(|| Row::Check(own.row.check_id.clone()))
-        } else {
-            let has_failed = own.row.status == CheckStatus::Critical && !self.is_unproven(own);
-            has_failed.then(|| Row::Service(own.row.service_id.clone()))
         }
     }
 
@@ -433,8 +395,6 @@ impl Diff<'_> {
             ]),
             obeys_limit: false,
             outdates: Vec::new(),
-            fallback: None,
-            is_fallback: false,
         }
     }
 

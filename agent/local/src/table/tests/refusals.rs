@@ -143,30 +143,6 @@ fn check_status_is_synced_after_the_registration_token_is_deleted() {
 }
 
 #[test]
-fn critical_check_is_removed_from_the_catalog_if_its_update_to_passing_is_denied() {
-    let mut test = TestTable::with_lost_token();
-    test.refuse = |command| (!command.may_be_bad_news()).then(|| Error::Denied("no".into()));
-    for (status, passing) in [(Critical, 0), (Passing, 1)].repeat(2) {
-        test.report("web", status);
-        test.push();
-        assert_eq!(test.passing("web"), passing);
-    }
-    assert_eq!(
-        test.unsynced(),
-        [(Row::Check("web".into()), Cause::Acl, false)]
-    );
-
-    let mut maintenance = Definitions::default();
-    let id = maintenance.add_check(&crate::maintenance::definition("web", "", ""));
-    test.table.put(maintenance, false, test.now);
-    test.push();
-    assert_eq!(test.passing("web"), 0);
-    test.table.drop_check(&id.unwrap(), test.now);
-    test.push();
-    assert_eq!(test.passing("web"), 1);
-}
-
-#[test]
 fn denied_check_status_is_synced_once_the_agent_token_gets_node_write() {
     let mut test = TestTable::with_lost_token();
     for status in [Critical, Passing] {
@@ -175,6 +151,9 @@ fn denied_check_status_is_synced_once_the_agent_token_gets_node_write() {
             test.agent_rules = rules;
             test.now += MINUTE;
             test.push();
+            let unsynced = test.state.report(&test.table).rows;
+            let needs_agent_token = unsynced.iter().any(|row| row.needs_agent_token);
+            assert_eq!(needs_agent_token, rules.is_empty(), "{status:?}");
         }
         assert_eq!(test.in_catalog("web").unwrap().0, status);
     }
@@ -263,22 +242,6 @@ fn failing_check_is_reported_as_unsynced_if_no_token_may_write_it() {
     assert_eq!(
         (test.in_catalog("web").unwrap().0, test.unsynced()),
         (Critical, vec![])
-    );
-}
-
-#[test]
-fn failed_instance_is_deregistered_if_servers_deny_the_status_update() {
-    let mut test = TestTable::with_acls();
-    test.put_passing("web");
-    test.push();
-    test.refuse =
-        |command| matches!(command, Command::Register(_)).then(|| Error::Denied("no".into()));
-    test.report("web", Critical);
-    test.push();
-    assert_eq!(test.passing("web"), 0);
-    assert_eq!(
-        test.unsynced(),
-        [(Row::Service("web".into()), Cause::Acl, false)]
     );
 }
 
