@@ -343,7 +343,7 @@ fn a_server_of_the_last_release_keeps_the_history_and_appears_in_top() {
 
     let misses_c = |cluster: &Cluster| {
         let top = cluster["A"].cli(&["top"]).success();
-        top.contains("Missing, or older than 0.4.0: C")
+        top.contains("No response from: C")
     };
     eventually("C reports", || {
         (!misses_c(&cluster)).then_some(()).ok_or("missing")

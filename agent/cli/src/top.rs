@@ -118,11 +118,7 @@ fn print(mut report: TrafficReport, flags: &Flags) -> String {
     // Writing to a string cannot fail.
     if !report.silent_servers.is_empty() {
         let names = report.silent_servers.join(", ");
-        let _ = writeln!(
-            text,
-            "Missing, or older than 0.4.0: {}",
-            escape::line(&names)
-        );
+        let _ = writeln!(text, "No response from: {}", escape::line(&names));
     }
     let _ = write!(
         text,

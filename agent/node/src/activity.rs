@@ -17,7 +17,7 @@ impl Node {
     /// Works without a leader.
     ///
     /// # Errors
-    /// Without `operator:read`, or if no server of 0.7.0 or later responds.
+    /// Without `operator:read`, or if no server responds.
     pub async fn activity(&self, all_servers: bool) -> Result<Vec<ServerActivity>, Error> {
         let route = self.route();
         let Some(server) = route.local_server() else {

@@ -179,8 +179,8 @@ impl Handler for Calls {
                 None => return Ok(None),
             },
             Err(error) if error.is_other_version() => return Err(error),
-            // The request cannot be decoded because a later version added it. After the refusal, the sender falls back to an
-            // older request.
+            // The request cannot be decoded because a later version added it. The refusal tells the sender that it was not
+            // executed.
             Err(error) => Response(Err(crate::Error::Refused(error.to_string()))),
         };
 

@@ -85,12 +85,7 @@ impl Proxies {
         if let Some(server) = route.local_server() {
             return self.gather_proxies(route, server).await;
         }
-        match route.call(call::Proxies { all_servers }).await {
-            Err(Error::Refused(why)) => Err(Error::Refused(format!(
-                "the status of proxies needs servers of 0.4.0 or later: {why}"
-            ))),
-            result => result,
-        }
+        route.call(call::Proxies { all_servers }).await
     }
 
     /// Applies `change` to the table of xDS streams that this agent serves.

@@ -48,7 +48,7 @@ impl Node {
         self.route().call(call::VerifyState).await
     }
 
-    /// Asks all servers to verify and repair their files now. A leader of a release before 0.7.0 refuses the request.
+    /// Asks all servers to verify and repair their files now.
     pub async fn verify_files(&self) -> Result<agent_rpc::FileReport, Error> {
         self.route().call(call::VerifyFiles).await
     }
@@ -57,14 +57,9 @@ impl Node {
     /// set, or the state is near its quota.
     ///
     /// # Errors
-    /// Without `operator:read`, or without a leader of 0.4.0 or later.
+    /// Without `operator:read`, or without a leader.
     pub async fn state_usage(&self, is_detailed: bool) -> Result<StateUsage, Error> {
-        match self.route().call(call::StateUsage { is_detailed }).await {
-            Err(Error::Refused(why)) => Err(Error::Refused(format!(
-                "reporting the state size needs a leader of 0.4.0 or later: {why}"
-            ))),
-            result => result,
-        }
+        self.route().call(call::StateUsage { is_detailed }).await
     }
 
     /// Sends a node's coordinate to the leader, which writes it with the next batch if the catalog has that node.
@@ -206,7 +201,7 @@ impl Node {
     /// The proxies of this handle's datacenter that its token may read. Works without a leader.
     ///
     /// # Errors
-    /// If the token is unknown, or no server of 0.4.0 or later responds.
+    /// If the token is unknown, or no server responds.
     pub async fn proxy_status(&self) -> Result<ProxyList, Error> {
         self.proxies().list(self.route()).await
     }

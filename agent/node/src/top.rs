@@ -23,7 +23,7 @@ impl Node {
     /// datacenter. Works without a leader.
     ///
     /// # Errors
-    /// Without `operator:read`, or if no server of 0.4.0 or later responds.
+    /// Without `operator:read`, or if no server responds.
     pub async fn traffic(&self, all_servers: bool) -> Result<TrafficReport, Error> {
         if self.scope.remote_datacenter.is_none() && !all_servers {
             return self.own_traffic().await;
@@ -31,12 +31,7 @@ impl Node {
         if self.route().local_server().is_some() {
             return self.gather_traffic().await;
         }
-        match self.route().call(call::Traffic { all_servers }).await {
-            Err(Error::Refused(why)) => Err(Error::Refused(format!(
-                "reporting the requests of a datacenter needs servers of 0.4.0 or later: {why}"
-            ))),
-            result => result,
-        }
+        self.route().call(call::Traffic { all_servers }).await
     }
 
     async fn gather_traffic(&self) -> Result<TrafficReport, Error> {

@@ -18,7 +18,7 @@ pub use handshake::{Negotiated, accept, open, refuse_stranger};
 pub use mux::{Caller, Handler, IncomingCall, REPLACED_TIME_MAX, serve};
 pub use pool::Pool;
 pub(crate) use reconnects::Reconnects;
-pub use versions::{CURRENT, UNANNOUNCED, VersionRange, Versions};
+pub use versions::{CURRENT, VersionRange, Versions};
 
 use std::io;
 use std::net::SocketAddr;

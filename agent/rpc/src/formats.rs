@@ -43,12 +43,21 @@ pub fn used_features(store: &Store) -> impl Iterator<Item = Feature> {
 mod tests {
     use super::*;
     use agent_state::{Command, Stamped, VirtualIpCommand};
-    use agent_types::formats::{first_unknown, release_0_1_0};
+    use agent_types::formats::first_unknown;
 
     #[test]
     fn data_of_release_0_1_0_is_understood() {
-        let mut stored = release_0_1_0();
-        stored.remove("rpc");
+        let stored = [
+            "command",
+            "ft_acl",
+            "ft_intermediate",
+            "ft_mesh",
+            "raft_entry",
+            "raft_log",
+            "raft_snapshot",
+            "state_snapshot",
+        ];
+        let stored = Formats::from(stored.map(|name| (name.to_owned(), VersionRange::only(1))));
         assert_eq!(first_unknown(&understood(), &stored), None);
     }
 

@@ -106,26 +106,6 @@ pub fn first_unknown<'a>(
     Some((name.as_str(), *used))
 }
 
-/// The formats that agents of release 0.1.0 support and may use. The list is hard-coded, because those agents do not report their
-/// formats.
-pub fn release_0_1_0() -> Formats {
-    let formats = [
-        ("command", 1),
-        ("ft_acl", 1),
-        ("ft_intermediate", 1),
-        ("ft_mesh", 1),
-        ("gossip", 1),
-        ("raft_entry", 1),
-        ("raft_log", 1),
-        ("raft_snapshot", 1),
-        ("rpc", 2),
-        ("rpc_message", 1),
-        ("state_snapshot", 1),
-    ];
-    let formats = formats.map(|(name, version)| (name.to_owned(), VersionRange::only(version)));
-    formats.into()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -3,7 +3,7 @@
 /// Name of the product.
 pub const PRODUCT: &str = "consulcluster";
 
-/// Gossip tag with the version of the agent itself. Agents before 0.3.0 do not have it.
+/// Gossip tag with the version of the agent itself.
 pub const RELEASE_TAG: &str = "release";
 
 /// The Consul version whose API, flags and output this binary matches, in the format that Consul clients parse.

@@ -71,10 +71,7 @@ fn run_of(member: &Member, unix_ms: u64) -> Option<ServerRun> {
 }
 
 fn describe(name: &str, run: &ServerRun, recorded: Option<&ServerRun>) -> String {
-    let release = match run.release.as_str() {
-        "" => "0.2.0 or older",
-        release => release,
-    };
+    let release = &run.release;
     match (run.stage, recorded) {
         (RunStage::Running, None) => format!("{name} runs release {release}"),
         (RunStage::Running, Some(_)) => format!("{name} is back, with release {release}"),

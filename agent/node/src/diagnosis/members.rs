@@ -62,12 +62,9 @@ pub(super) fn failed(observed: &ClusterObservations, servers: &[ServerHealth]) -
 pub(super) fn acl_mismatch(observed: &ClusterObservations) -> Option<Problem> {
     let wanted = Announced::by_servers(&observed.members)?;
     let differs = |own| match (own, wanted) {
-        (Announced::Enabled(own), Announced::Enabled(wanted)) => {
-            own.zip(wanted).is_some_and(|(own, wanted)| own != wanted)
-        }
         // A client without ACLs is harmless here: it forwards tokens, and the servers' allow policy would leave its API open
         // anyway.
-        (Announced::Disabled, Announced::Enabled(Some(DefaultPolicy::Allow))) => false,
+        (Announced::Disabled, Announced::Enabled(DefaultPolicy::Allow)) => false,
         (own, wanted) => own != wanted,
     };
     let names: Vec<&str> = observed
@@ -85,11 +82,7 @@ pub(super) fn acl_mismatch(observed: &ClusterObservations) -> Option<Problem> {
         Announced::Disabled => {
             "Enable ACLs on all servers, or disable them on these clients".to_owned()
         }
-        Announced::Enabled(None) => {
-            "On these clients, set `acl.enabled = true` and the servers' `acl.default_policy`"
-                .to_owned()
-        }
-        Announced::Enabled(Some(policy)) => format!(
+        Announced::Enabled(policy) => format!(
             "On these clients, set `acl.enabled = true` and `acl.default_policy = {:?}`",
             policy.name()
         ),

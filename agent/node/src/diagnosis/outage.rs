@@ -254,7 +254,7 @@ fn recovery(
                 format!("{condition}: run `agent status` on one of {silent} for the next step.")
             }
             _ => format!(
-                "{condition}: a recovery must compare the logs of all remaining servers, but these do not answer: {silent}. Make them reachable, and upgrade them if they run a release before 0.3.0."
+                "{condition}: a recovery must compare the logs of all remaining servers, but these do not answer: {silent}. Make them reachable."
             ),
         })];
     };

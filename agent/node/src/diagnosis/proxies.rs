@@ -31,16 +31,9 @@ fn cut_off(proxies: &[&ProxyStatus], agent: &str) -> Option<Problem> {
     let ProxyStatus { id, node, .. } = first;
     let verbs = ["may miss changes, such as new intentions"; 2];
     let steps = match first.state {
-        ProxyState::Behind if first.agent == agent => vec![
-            Step::manual(
-                "Fix the cause given above, and the other problems of this agent. The proxy then catches up by itself.",
-            ),
-            Step::agent(
-                "Servers before 0.5.0 apply the limit of a token or address to its proxies, too. List the limits, and remove any that affects a proxy with `-remove`:",
-                "operator limit",
-                &[],
-            ),
-        ],
+        ProxyState::Behind if first.agent == agent => vec![Step::manual(
+            "Fix the cause given above, and the other problems of this agent. The proxy then catches up by itself.",
+        )],
         ProxyState::Behind => vec![Step::manual(format!(
             "Run `agent status` on {}, which serves this proxy, and fix the problems that it reports. The proxy then catches up by itself.",
             first.agent

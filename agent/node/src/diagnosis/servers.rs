@@ -282,13 +282,14 @@ impl Cluster<'_> {
     fn mixed_releases(&self) -> Option<Problem> {
         let mut releases: BTreeMap<Vec<u64>, (&str, Vec<&str>)> = BTreeMap::new();
         for server in self.servers {
-            let Some(member) = member(self.observed, server.id) else {
+            let member = member(self.observed, server.id);
+            let Some(release) =
+                member.and_then(|member| member.tags.get(agent_types::version::RELEASE_TAG))
+            else {
                 continue;
             };
-            let release = member.tags.get(agent_types::version::RELEASE_TAG);
-            let parts = release.into_iter().flat_map(|text| text.split(['.', '-']));
+            let parts = release.split(['.', '-']);
             let order = parts.map_while(|part| part.parse().ok()).collect();
-            let release = release.unwrap_or("0.2.0 or older");
             let (_, names) = releases.entry(order).or_insert((release, Vec::new()));
             names.push(&server.name);
         }

@@ -262,7 +262,7 @@ fn each_fault_is_reported_with_the_expected_severity_and_remedy() {
         (|c| { c.lose(2, Status::Failed); c.servers[2].healthy = false; if let Some(health) = &mut c.observed.health { health.failure_tolerance = 0 } }, Critical, "Writes fail or are slow: 1 of 3 voters healthy, 2 needed.", "first: s2, s3."),
         (|c| *c = Cluster::of(4), Warning, "4 voters tolerate no more failures than 3.", "on s4: `agent leave -node=s4`"),
         (|c| c.member(1).tags.insert("bootstrap", "1"), Warning, "Server s1 runs with `-bootstrap`, although the cluster has 3 servers.", r#"`retry_join = ["127.0.0.2:8301", "127.0.0.3:8301"]`"#),
-        (|c| { c.member(2).tags.insert("release", "0.10.0"); c.member(3).tags.insert("release", "0.9.1"); }, Warning, "0.2.0 or older on s1; 0.9.1 on s3; 0.10.0 on s2.", "Install 0.10.0 on s1, s3,"),
+        (|c| { c.member(1).tags.insert("release", "0.9.0"); c.member(2).tags.insert("release", "0.10.0"); c.member(3).tags.insert("release", "0.9.1"); }, Warning, "0.9.0 on s1; 0.9.1 on s3; 0.10.0 on s2.", "Install 0.10.0 on s1, s3,"),
         (|c| c.observed.certificates = certificate(NOW + 29 * DAY), Warning, "The TLS certificate /etc/a.pem of s1 expires at 1972-10-26T00:00:00Z.", "`agent reload`"),
         (|c| c.observed.certificates = certificate(NOW - DAY), Critical, "The TLS certificate /etc/a.pem of s1 expired at 1972-09-26T00:00:00Z.", "`agent reload`"),
         (|c| c.observed.certificates = certificate(NOW - DAY), Critical, "expired at", "send SIGHUP"),

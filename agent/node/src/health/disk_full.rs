@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::{Error, Server};
+use crate::Server;
 use agent_env::{Shortage, ShortageError};
 use agent_raft::{RaftId, Status};
 use agent_rpc::{Request, Response};
@@ -84,8 +84,7 @@ async fn first_with_room(server: &Server, status: &Status) -> Option<RaftId> {
             continue;
         };
         let asked = Request::HasRoom.send(&server.rpc_pool, address, ASK_TIMEOUT);
-        // An older server refuses this request because it does not know it. Assume that such a server has free space.
-        if let Ok(Response(Ok(_) | Err(Error::Refused(_)))) = asked.await {
+        if let Ok(Response(Ok(_))) = asked.await {
             return Some(id);
         }
     }

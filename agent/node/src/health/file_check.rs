@@ -32,7 +32,6 @@ impl Server {
         let reason = match answer {
             Ok(state) => return state,
             Err(Error::Unreachable) => "the leader cannot reach the server",
-            Err(Error::Refused(_)) => "the server runs a release before 0.7.0",
             Err(_) => {
                 "the server is still reading or repairing its files; its log will have the result"
             }

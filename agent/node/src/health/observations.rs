@@ -26,7 +26,7 @@ use agent_leader::peers::server_addr;
 use agent_local::SyncReport;
 use agent_rpc::{ProxyStatus, ReplicationProblems, ServerStatus, StateUsage, call};
 use agent_state::queries::{self, FromAnswer, TypedQuery};
-use agent_state::{CaRoot, Check, Feature, HistoryEntry};
+use agent_state::{CaRoot, Check, HistoryEntry};
 use agent_tls::expiry::CertificateFile;
 use agent_types::access::Access;
 use agent_types::alarm::Alarm;
@@ -143,7 +143,7 @@ impl Node {
             node.look_up(queries::cluster_id()),
             node.look_up(queries::server_history()),
             node.look_up(queries::ca_roots()),
-            node.any_server_status(&members),
+            node.any_server_status(),
             timeout(ASK_TIMEOUT, node.proxy_status()),
         );
 
@@ -329,13 +329,12 @@ impl Node {
         }
     }
 
-    /// Asks the leader for replication problems, if `members` form a secondary datacenter whose servers support the request.
+    /// Asks the leader for replication problems, if `members` form a secondary datacenter.
     async fn replication_problems(&self, members: &[Arc<Member>]) -> ReplicationProblems {
         let is_secondary = members
             .iter()
             .any(|member| member.tags.contains_key(PRIMARY_DATACENTER));
         if is_secondary
-            && all_servers_support(members, Feature::Primary.tag())
             && let Ok(Ok(found)) =
                 timeout(ASK_TIMEOUT, self.route().call(call::ReplicationProblems)).await
         {

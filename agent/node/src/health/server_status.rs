@@ -12,7 +12,6 @@ use super::observations::ASK_TIMEOUT;
 use crate::{Caller, ClusterObservations, Error, Node, RaftServer, Server};
 use agent_acl::{Access, Resource};
 use agent_gossip::{Member, Status};
-use agent_leader::all_servers_support;
 use agent_leader::peers::server_addr;
 use agent_rpc::{Request, ServerStatus, call};
 use agent_state::Query;
@@ -82,12 +81,8 @@ impl Node {
         })
     }
 
-    /// The status of this server, or of any other. `members` are those of this handle's datacenter.
-    pub(crate) async fn any_server_status(&self, members: &[Arc<Member>]) -> Option<ServerStatus> {
-        let is_own = self.is_server() && self.scope.remote_datacenter.is_none();
-        if !(is_own || all_servers_support(members, agent_types::version::RELEASE_TAG)) {
-            return None;
-        }
+    /// As [`Node::server_status`] with the catalog's health; `None` if no server responds in time.
+    pub(crate) async fn any_server_status(&self) -> Option<ServerStatus> {
         let status = timeout_at(Instant::now() + ASK_TIMEOUT, self.server_status(true)).await;
         status.ok()?.ok()
     }

@@ -199,7 +199,6 @@ impl Server {
                 Ok(HashAnswer::Behind) => Err(MissingHash::Behind),
                 Err(Error::Unreachable) => Err(MissingHash::Unreachable),
                 Err(Error::Unknown(_)) => Err(MissingHash::Timeout),
-                Err(Error::Refused(_)) => Err(MissingHash::Unsupported),
                 Err(error) => Err(MissingHash::Failed(error)),
             };
             hashes.insert(id, hash);
@@ -243,8 +242,6 @@ impl Server {
                 self.state_check.update(news, &self.consensus.status());
                 true
             }
-            // An older release rejects the request, which counts as an answer.
-            Err(Error::Refused(_)) => true,
             Err(_) => false,
         }
     }

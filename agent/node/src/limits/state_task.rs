@@ -100,7 +100,7 @@ async fn measure(server: &Arc<Server>, others: &Others) -> Duration {
     measured.await
 }
 
-/// Fetches the limits of the other servers, and returns whether any changed. Servers of 0.3.0 do not report limits.
+/// Fetches the limits of the other servers, and returns whether any changed.
 async fn ask_others(route: Route<'_>, server: &Server, others: &mut Others) -> bool {
     let status = server.consensus.status();
     let before = others.clone();

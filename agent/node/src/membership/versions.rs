@@ -6,16 +6,14 @@ use std::sync::Arc;
 use crate::Membership;
 use agent_gossip::{Gossip, Member, Status};
 use agent_leader::peers::server_addr;
-use agent_raft::transport::{self, VersionRange};
+use agent_raft::transport::VersionRange;
 use agent_types::ReportedErrors;
 
 /// Gossip tag with the versions of the server protocol that an agent speaks, such as `2-3`.
 pub(crate) const VERSIONS: &str = "ft_rpc";
 
-fn versions_of(member: &Member) -> VersionRange {
-    let announced = member.tags.get(VERSIONS);
-    let announced = announced.and_then(|text| text.parse().ok());
-    announced.unwrap_or(transport::UNANNOUNCED)
+fn versions_of(member: &Member) -> Option<VersionRange> {
+    member.tags.get(VERSIONS)?.parse().ok()
 }
 
 /// The protocol versions that the server at `address` announces; `None` if it is in no pool.
@@ -24,7 +22,7 @@ pub(crate) fn announced(pools: &[Gossip], address: SocketAddr) -> Option<Version
     let servers = members.filter(|member| server_addr(member) == Some(address));
     // Prefer a live member, because a failed one may have had the same address before.
     let server = servers.max_by_key(|member| member.status == Status::Alive)?;
-    Some(versions_of(&server))
+    versions_of(&server)
 }
 
 /// An agent that has no protocol version in common with this one, so that they cannot exchange requests.
@@ -45,7 +43,7 @@ fn incompatible(
         .filter(|member| member.status == Status::Alive);
     let partners = alive.filter(move |member| is_server || server_addr(member).is_some());
     partners.filter_map(move |member| {
-        let versions = versions_of(member);
+        let versions = versions_of(member)?;
         let is_incompatible = own.highest_common(versions).is_none();
         is_incompatible.then_some(Incompatible { member, versions })
     })
@@ -129,7 +127,7 @@ mod tests {
     fn incompatibility_message_says_which_agent_to_upgrade() {
         let server = ("port", "8300");
         let members = [
-            member("old", Status::Alive, &[server]),
+            member("old", Status::Alive, &[server, (VERSIONS, "2")]),
             member("near", Status::Alive, &[server, (VERSIONS, "2-3")]),
             member("new", Status::Alive, &[server, (VERSIONS, "4")]),
             member("gone", Status::Failed, &[server, (VERSIONS, "4")]),

@@ -19,7 +19,7 @@ use agent_gossip::affiliation::{CLUSTER, MEMBER_OF};
 use agent_gossip::{self, Gossip, JoinError, Member, Status};
 use agent_leader::peers::server_addr;
 use agent_rpc::Datacenter;
-use agent_state::{Feature, Store, queries};
+use agent_state::{Store, queries};
 
 mod outage;
 mod routing_table;
@@ -133,23 +133,22 @@ impl Membership {
     }
 
     /// The name of the primary datacenter. On a client, the setting that the servers announce takes precedence. A client gets
-    /// `None` before it has joined, and from servers of 0.4.0, which do not announce the setting.
+    /// `None` while it knows no live server.
     pub fn announced_primary(&self) -> Option<String> {
         let configured = || self.config.primary_datacenter.clone();
         if self.config.server {
             return Some(configured());
         }
         let servers = self.servers();
-        let alive = || {
-            servers
-                .iter()
-                .filter(|server| server.status == Status::Alive)
-        };
-        let announced = alive().find_map(|server| server.tags.get(PRIMARY_DATACENTER));
-        let would_announce = alive().any(|server| server.tags.contains_key(Feature::Primary.tag()));
-        announced
-            .map(str::to_owned)
-            .or_else(|| would_announce.then(configured))
+        let mut alive = servers
+            .iter()
+            .filter(|server| server.status == Status::Alive)
+            .peekable();
+        alive.peek()?;
+
+        // Only the servers of a secondary datacenter have the tag.
+        let announced = alive.find_map(|server| server.tags.get(PRIMARY_DATACENTER));
+        Some(announced.map_or_else(configured, str::to_owned))
     }
 
     /// Joins the WAN pool through a server at `address`, and returns the number of servers contacted.

@@ -6,9 +6,9 @@ use agent_acl::{Access, Permissions, Resource};
 use agent_rpc::{ProxyList, ProxyState, ProxyStatus};
 use agent_state::RegisteredProxy;
 
-const NO_REPORT: &str = "the proxy's agent has not reported: the agent is down, older than 0.4.0, or its agent token lacks node:write";
-const NO_RESPONSE: &str =
-    "a server that may serve this proxy does not respond, or is older than 0.4.0";
+const NO_REPORT: &str =
+    "the proxy's agent has not reported: the agent is down, or its agent token lacks node:write";
+const NO_RESPONSE: &str = "a server that may serve this proxy does not respond";
 const NO_STREAM: &str = "the proxy's checks pass, but it has had no stream since its agent started";
 const HIDDEN: &str =
     "hidden: needs service:write on this service, or read access to all services and nodes";

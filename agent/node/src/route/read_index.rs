@@ -95,14 +95,7 @@ impl Route<'_> {
     ) -> Result<Found, Error> {
         let quorum = options.consistency == Consistency::Consistent;
         // Boxed, so that this step takes no memory during the long wait below: thousands of reads may be waiting.
-        let index = match Box::pin(self.leader_read_index(server, quorum, until)).await {
-            Ok(index) => index,
-            // A leader of an older version does not support ReadIndex.
-            Err(Error::Refused(_)) => {
-                return Box::pin(self.find_at_leader(query, options, until)).await;
-            }
-            Err(error) => return Err(error),
-        };
+        let index = Box::pin(self.leader_read_index(server, quorum, until)).await?;
         let applied = server.shared.changed(&Query::Noop, index.saturating_sub(1));
         let _ = Box::pin(timeout(CATCH_UP, applied)).await;
         // Check the index again, because the wait also ends when a snapshot is installed, and the snapshot may be older than the

@@ -47,8 +47,8 @@ pub(crate) enum Selection {
     Retrying,
     /// As [`Selection::Retrying`], among the servers of the WAN pool.
     RetryingInWan,
-    /// Tries each live server until one accepts the request. Used for requests that servers of older releases refuse. The timeout
-    /// applies to each server.
+    /// Tries each live server until one accepts the request. The timeout applies to each server, so that a slow one does not
+    /// use up the time of a short request.
     UntilAccepted,
 }
 

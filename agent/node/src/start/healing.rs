@@ -223,8 +223,7 @@ impl Healing<'_> {
     }
 
     /// Returns the name of the server at `address` if two conditions hold: a quorum confirms it as the leader, and a quorum of
-    /// other voters has its whole log. That log contains every committed entry. Servers of earlier releases also answer the
-    /// requests that this check uses.
+    /// other voters has its whole log. That log contains every committed entry.
     async fn ask_for_proof(&self, pool: &Pool, address: SocketAddr) -> Option<String> {
         let configuration = async || {
             let request = call::RaftConfiguration { leader_only: true };

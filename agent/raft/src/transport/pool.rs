@@ -116,7 +116,7 @@ impl Pool {
         answer
     }
 
-    /// Waits for any response of the server at `address`. Releases before 0.6.0 respond with a refusal.
+    /// Waits for any response of the server at `address`.
     pub async fn ping(&self, address: SocketAddr, timeout: Duration) -> Result<(), Error> {
         let response = self.call(address, PING_METHOD, |_| Bytes::new(), timeout);
         response.await.map(drop)

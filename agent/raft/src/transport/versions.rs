@@ -13,9 +13,6 @@ pub use agent_types::formats::VersionRange;
 /// The protocol versions that this binary speaks. `docs/contributing.md` describes how a release changes them.
 pub const CURRENT: VersionRange = VersionRange::new(3, 3);
 
-/// The protocol versions that are assumed for an agent that announces none, as release 0.1.0 does.
-pub const UNANNOUNCED: VersionRange = VersionRange::new(2, 2);
-
 type Lookup<T> = Box<dyn Fn(SocketAddr) -> Option<T> + Send + Sync>;
 
 /// The inputs of the handshake: the versions that this agent speaks, those that servers announce, and the cluster that each

@@ -188,7 +188,7 @@ export default function traffic(context) {
       heading("Traffic"),
       loaded(report, (data) => [
         data.SilentServers.length > 0
-          ? notice("info", `Missing, or older than 0.4.0: ${data.SilentServers.join(", ")}.`)
+          ? notice("info", `No response from: ${data.SilentServers.join(", ")}.`)
           : null,
         facts([...(usage.data ? quota(usage.data) : []), ["Requests counted", `last ${data.Seconds} s`]]),
         section("Limits", limits()),

@@ -28,8 +28,6 @@ pub(super) enum MissingHash {
     Unreachable,
     #[error("the server returned no hash in time")]
     Timeout,
-    #[error("the server rejected the request, as releases before 0.3.0 do")]
-    Unsupported,
     #[error(transparent)]
     Failed(agent_rpc::Error),
 }

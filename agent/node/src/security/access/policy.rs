@@ -34,8 +34,8 @@ pub enum InheritedDenial {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Announced {
     Disabled,
-    /// ACLs are enabled, with this default policy. It is `None` for agents before 0.6.0, which do not announce it.
-    Enabled(Option<DefaultPolicy>),
+    /// ACLs are enabled, with this default policy.
+    Enabled(DefaultPolicy),
 }
 
 /// The policy in force on this agent.
@@ -52,7 +52,8 @@ pub(crate) struct EffectivePolicy {
 impl Announced {
     pub(crate) fn by(member: &Member) -> Self {
         if member.tags.get("acls") == Some("1") {
-            Self::Enabled(member.tags.get(POLICY_TAG).and_then(DefaultPolicy::parse))
+            let policy = member.tags.get(POLICY_TAG).and_then(DefaultPolicy::parse);
+            Self::Enabled(policy.unwrap_or(DefaultPolicy::Deny))
         } else {
             Self::Disabled
         }
@@ -155,14 +156,12 @@ impl EffectivePolicy {
             while servers.changed().await.is_ok() {
                 let members = lan.servers();
                 let policy = match Announced::by_servers(&members) {
-                    None | Some(Announced::Enabled(None)) => continue,
+                    None => continue,
                     // Inherit nothing if the servers allow by default, so that a client without ACLs keeps working during an
                     // outage.
-                    Some(Announced::Disabled | Announced::Enabled(Some(DefaultPolicy::Allow))) => {
-                        None
-                    }
+                    Some(Announced::Disabled | Announced::Enabled(DefaultPolicy::Allow)) => None,
                     Some(Announced::Enabled(deny)) => {
-                        (deny != self.own).then(|| InheritedDenial::by_servers(&members))
+                        (Some(deny) != self.own).then(|| InheritedDenial::by_servers(&members))
                     }
                 };
                 stricter.send_if_modified(|known| std::mem::replace(known, policy) != policy);
@@ -222,7 +221,7 @@ mod tests {
                 tags: Tags::from([("port", "8300"), ("acls", acls), (POLICY_TAG, "deny")]),
             })
         };
-        let deny = Announced::Enabled(Some(DefaultPolicy::Deny));
+        let deny = Announced::Enabled(DefaultPolicy::Deny);
         for (status, wanted) in [
             (Status::Alive, deny),
             (Status::Failed, deny),

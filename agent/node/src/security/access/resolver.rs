@@ -142,8 +142,6 @@ impl TokenResolver {
                 Ok(self.with_effective_policy(Arc::new(resolver.compile(&granted)?)))
             }
             Err(Error::AclDisabled) => Ok(Permissions::unrestricted()),
-            // Servers of 0.4.0 do not send token rules to another datacenter.
-            Err(Error::Refused(_)) => self.permissions(route).await,
             Err(error) => Err(error),
         }
     }

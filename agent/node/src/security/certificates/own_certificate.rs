@@ -258,7 +258,7 @@ fn log_roots_error(error: &Error) {
     tracing::debug!(target: "agent", "failed to read the CA roots: {error}");
 }
 
-/// Whether the server closed the connection, as servers without `allow_tls` and older servers do.
+/// Whether the server closed the connection, as servers without `allow_tls` do.
 fn is_turned_away(error: &transport::Error) -> bool {
     match error {
         transport::Error::Lost(_) => true,
