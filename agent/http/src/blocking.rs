@@ -2,15 +2,13 @@
 
 use std::time::Duration;
 
-use futures::FutureExt as _;
-use futures::future::{Either, ready};
-
 use super::error::Error;
 use super::request::Params;
 use super::{Context, Settings};
 use agent_env::Random;
 use agent_node::translate;
 use agent_node::{self as node, CacheControl, Consistency, Found, ReadOptions, Reply};
+use agent_state::queries::{FromAnswer, TypedQuery};
 use agent_state::{Answer, Mergeable, Query};
 use agent_types::duration;
 
@@ -37,7 +35,7 @@ impl Read {
     /// 400 for invalid parameters.
     pub(super) fn new(context: &Context, params: &Params, query: &Query) -> Result<Self, Error> {
         let settings = context.settings();
-        check_scope(settings, params)?;
+        check_scope(params)?;
         let mut read = Self {
             options: options(settings, context.random(), params)?,
             cache: None,
@@ -108,40 +106,49 @@ impl Read {
         self.options.consistency
     }
 
-    /// Waits until the query can be answered.
-    pub(super) fn find<'a>(
-        &'a self,
-        context: &'a Context,
-        query: &'a Query,
-    ) -> impl Future<Output = Result<Found, node::Error>> + Send + 'a {
-        if self.blocks() {
-            Either::Left(Box::pin(self.find_until_shutdown(context, query)))
-        } else {
-            Either::Right(context.node().find(query, &self.options, self.cache))
-        }
-    }
-
-    /// Runs a blocking query. The shutdown ends its wait like a timeout, also if the query waits at another agent.
-    async fn find_until_shutdown(
+    /// Waits until the query can be answered. The shutdown ends the wait like a timeout, also if the query waits at another agent.
+    pub(super) async fn find(
         &self,
         context: &Context,
         query: &Query,
     ) -> Result<Found, node::Error> {
-        tokio::select! {
-            biased;
-            found = context.node().find(query, &self.options, self.cache) => return found,
-            () = context.shutdown().cancelled() => {}
+        if self.blocks() {
+            tokio::select! {
+                biased;
+                found = context.node().find(query, &self.options, self.cache) => return found,
+                () = context.shutdown().cancelled() => {}
+            }
         }
 
-        // Boxed, so that it takes no memory during the wait.
-        Box::pin(async {
-            let options = ReadOptions {
-                wait: Duration::ZERO,
-                ..self.options.clone()
-            };
-            context.node().find(query, &options, self.cache).await
-        })
-        .await
+        let options = ReadOptions {
+            wait: Duration::ZERO,
+            ..self.options.clone()
+        };
+        context.node().find(query, &options, self.cache).await
+    }
+
+    /// Builds the answer and the response headers from a result of [`Read::find`].
+    pub(super) async fn answer<T: FromAnswer>(
+        &self,
+        context: &Context,
+        found: Found,
+        query: &TypedQuery<T>,
+    ) -> Result<(T, Headers), Error> {
+        if found.is_large(query.query()) {
+            agent_env::move_to_pool().await;
+        }
+        let (answer, headers) = self.answer_here(context, found, query.query());
+        Ok((typed(answer)?, headers))
+    }
+
+    fn answer_here(&self, context: &Context, found: Found, query: &Query) -> (Answer, Headers) {
+        let headers = self.headers(context, &found, 0);
+        let reply = found.reply_here(query);
+        let headers = Headers {
+            index: reply.index.max(1),
+            ..headers.filtered(context, reply.filtered)
+        };
+        (translated(context, reply.answer), headers)
     }
 
     /// Builds the response headers for a result with this index.
@@ -180,50 +187,34 @@ pub(super) fn translated(context: &Context, mut answer: Answer) -> Answer {
     answer
 }
 
+/// Converts an answer to the result type of its query.
+pub(super) fn typed<T: FromAnswer>(answer: Answer) -> Result<T, Error> {
+    Ok(T::from_answer(answer).ok_or(node::Error::UNEXPECTED_RESPONSE)?)
+}
+
 /// Reads from the node. Blocks if the request has `?index=`.
-pub(super) fn read<'s>(
-    context: &'s Context,
+pub(super) async fn read<T: FromAnswer>(
+    context: &Context,
+    params: &Params,
+    query: &TypedQuery<T>,
+) -> Result<(T, Headers), Error> {
+    let read = Read::new(context, params, query.query())?;
+    let found = read.find(context, query.query()).await?;
+    read.answer(context, found, query).await
+}
+
+/// Like [`read`], for handlers that match the answer themselves.
+pub(super) async fn read_untyped(
+    context: &Context,
     params: &Params,
     query: Query,
-) -> impl Future<Output = Result<(Answer, Headers), Error>> + Send + use<'s> {
-    let read = match Read::new(context, params, &query) {
-        Ok(read) => read,
-        Err(error) => return Either::Right(Either::Left(ready(Err(error)))),
-    };
-
-    if read.cache.is_some() || read.blocks() {
-        return Either::Right(Either::Right(Box::pin(async move {
-            let found = read.find(context, &query).await?;
-            let headers = read.headers(context, &found, found.index(&query));
-            // Boxed, so that it takes no memory while a blocking query waits.
-            let reply = Box::pin(found.reply(&query)).await;
-            Ok((
-                translated(context, reply.answer),
-                headers.filtered(context, reply.filtered),
-            ))
-        })));
+) -> Result<(Answer, Headers), Error> {
+    let read = Read::new(context, params, &query)?;
+    let found = read.find(context, &query).await?;
+    if found.is_large(&query) {
+        agent_env::move_to_pool().await;
     }
-
-    let has_effective = read.has_effective;
-    let consistency = read.consistency();
-    let reply = context.node().read_untyped(query, read.options);
-    Either::Left(reply.map(move |reply| {
-        let reply = reply?;
-        let headers = Headers {
-            has_effective,
-            translated: context.settings().translate_wan_addrs,
-            ..Headers::new(
-                reply.index,
-                reply.known_leader,
-                reply.last_contact,
-                consistency,
-            )
-        };
-        Ok((
-            translated(context, reply.answer),
-            headers.filtered(context, reply.filtered),
-        ))
-    }))
+    Ok(read.answer_here(context, found, &query))
 }
 
 /// Like [`read`], but without a leader it returns the last result that this agent knows.
@@ -234,7 +225,7 @@ pub(super) async fn read_or_last_known(
 ) -> Result<(Answer, Headers), Error> {
     let mut cached = Read::new(context, params, &query)?;
     if cached.consistency() != Consistency::Default || !context.settings().use_cache {
-        return read(context, params, query).await;
+        return read_untyped(context, params, query).await;
     }
 
     cached.cache = Some(CacheControl::default());
@@ -251,7 +242,7 @@ pub(super) async fn read_or_last_known(
 
     // Prefer the leader, because the cache may lack a write that the caller has just made.
     if asks_leader {
-        match read(context, params, query.clone()).await {
+        match read_untyped(context, params, query.clone()).await {
             Err(error) if error.status.is_server_error() => {}
             result => return result,
         }
@@ -267,7 +258,7 @@ pub(super) async fn read_or_last_known(
 ///
 /// # Errors
 /// 400 with Consul's text.
-pub(super) fn check_scope(_: &Settings, params: &Params) -> Result<(), Error> {
+pub(super) fn check_scope(params: &Params) -> Result<(), Error> {
     for (name, what) in [("ns", "Namespaces"), ("partition", "Partitions")] {
         if params.non_empty(name).is_some() {
             return Err(Error::bad_request(format!(
@@ -302,7 +293,17 @@ fn options_without_wait(context: &Context, params: &Params) -> Result<ReadOption
 /// Reads more data for a response, without blocking.
 ///
 /// Uses the consistency mode of the first read, so that this read does not miss data that the first one found.
-pub(super) async fn read_now(
+pub(super) async fn read_now<T: FromAnswer>(
+    context: &Context,
+    params: &Params,
+    query: TypedQuery<T>,
+) -> Result<T, Error> {
+    let options = options_without_wait(context, params)?;
+    Ok(context.node().read(query, options).await?.answer)
+}
+
+/// Like [`read_now`], for handlers that match the answer themselves.
+pub(super) async fn read_now_untyped(
     context: &Context,
     params: &Params,
     query: Query,
@@ -481,7 +482,7 @@ mod tests {
 
     #[test]
     fn namespaces_and_partitions_are_refused() {
-        let check = |query: &str| check_scope(&settings(), &Params::parse(query));
+        let check = |query: &str| check_scope(&Params::parse(query));
         assert_eq!(check("dc=dc1"), Ok(()));
         assert_eq!(
             check("ns=x"),

@@ -1,29 +1,70 @@
-//! The handlers of the API: one module for each group of routes.
+//! The handlers of the API: one module for each family of endpoints, which begins with their rows.
+
+use crate::endpoint::Endpoint;
 
 pub(super) mod acl;
-pub(super) mod agent;
-pub(super) mod autopilot;
-pub(super) mod catalog;
-pub(super) mod config;
-pub(super) mod connect;
-pub(super) mod coordinate;
-pub(super) mod event;
-pub(super) mod health;
-pub(super) mod history;
+mod agent;
+mod autopilot;
+mod catalog;
+mod config;
+mod connect;
+mod coordinate;
+mod event;
+mod health;
+mod history;
 pub(super) mod host;
-pub(super) mod intentions;
-pub(super) mod keyring;
-pub(super) mod kv;
+mod intentions;
+mod keyring;
+mod kv;
 mod kv_pages;
-pub(super) mod local;
-pub(super) mod mesh;
-pub(super) mod query;
-pub(super) mod raft;
-pub(super) mod session;
-pub(super) mod snapshot;
-pub(super) mod status;
-pub(super) mod tokens;
-pub(super) mod txn;
+mod local;
+mod mesh;
+mod query;
+mod raft;
+mod session;
+mod snapshot;
+mod status;
+mod tokens;
+mod txn;
 pub(super) mod ui;
-pub(super) mod unsupported;
-pub(super) mod usage;
+mod unsupported;
+mod usage;
+
+/// The rows of all endpoints. The router tries them in this order, so the most frequent come first.
+pub(super) static FAMILIES: &[&[Endpoint]] = &[
+    kv::ENDPOINTS,
+    health::ENDPOINTS,
+    catalog::ENDPOINTS,
+    session::ENDPOINTS,
+    agent::ENDPOINTS,
+    query::ENDPOINTS,
+    coordinate::ENDPOINTS,
+    config::ENDPOINTS,
+    intentions::ENDPOINTS,
+    mesh::ENDPOINTS,
+    connect::ENDPOINTS,
+    event::ENDPOINTS,
+    snapshot::ENDPOINTS,
+    txn::ENDPOINTS,
+    local::ENDPOINTS,
+    status::ENDPOINTS,
+    autopilot::ENDPOINTS,
+    raft::ENDPOINTS,
+    usage::ENDPOINTS,
+    keyring::ENDPOINTS,
+    unsupported::ENDPOINTS,
+    ui::ENDPOINTS,
+    ui::services::ENDPOINTS,
+    ui::topology::ENDPOINTS,
+    ui::cluster::ENDPOINTS,
+    ui::syntax::ENDPOINTS,
+    acl::login::ENDPOINTS,
+    acl::replication::ENDPOINTS,
+    acl::tokens::ENDPOINTS,
+    acl::policies::ENDPOINTS,
+    acl::roles::ENDPOINTS,
+    acl::auth_methods::ENDPOINTS,
+    acl::templates::ENDPOINTS,
+    tokens::ENDPOINTS,
+    history::ENDPOINTS,
+];

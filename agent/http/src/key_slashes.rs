@@ -4,6 +4,9 @@
 //! a read of a missing `a//b` returns `a/b`, because Consul redirects such a read. A write that would hide or miss the keys which
 //! those readers get is refused.
 
+use std::borrow::Cow;
+use std::pin::pin;
+
 use futures::future::{Either, select};
 use hyper::StatusCode;
 
@@ -12,7 +15,8 @@ use crate::blocking::{read, read_now};
 use crate::error::Error;
 use crate::request::Params;
 use crate::server::restrictions::check_path;
-use agent_state::{Answer, KvForm, KvPageQuery, KvStart, Query};
+use agent_state::queries::{self, TypedQuery};
+use agent_state::{KvForm, KvPage, KvPageQuery, KvStart};
 use agent_types::key::{has_extra_slashes, top_folder, without_extra_slashes};
 
 /// What a request does with a name.
@@ -43,23 +47,18 @@ impl Extent {
     pub(super) fn prefix_if(is_prefix: bool) -> Self {
         if is_prefix { Self::Prefix } else { Self::Key }
     }
+}
 
-    /// The cheapest query that tells whether a key exists.
-    fn query(self, name: &str) -> Query {
-        match self {
-            Self::Key => Query::KvGet {
-                key: name.to_owned(),
-            },
-            Self::Prefix => Query::KvPage(Box::new(KvPageQuery {
-                prefix: name.to_owned(),
-                form: KvForm::Keys {
-                    separator: "/".to_owned(),
-                },
-                start: KvStart::After(String::new()),
-                page_size: 1,
-            })),
-        }
-    }
+/// The cheapest query that tells whether any key has a prefix.
+fn first_key(prefix: &str) -> TypedQuery<Box<KvPage>> {
+    queries::kv_page(KvPageQuery {
+        prefix: prefix.to_owned(),
+        form: KvForm::Keys {
+            separator: "/".to_owned(),
+        },
+        start: KvStart::After(String::new()),
+        page_size: 1,
+    })
 }
 
 /// Whether the meaning of a name depends on the stored keys. `?exact` takes every name as it is.
@@ -80,7 +79,15 @@ pub(super) async fn resolve(
     if !needs_lookup(&name, params) {
         return Ok(name);
     }
+    Box::pin(look_up(context, params, name, action)).await
+}
 
+async fn look_up(
+    context: &Context,
+    params: &Params,
+    name: String,
+    action: Action,
+) -> Result<String, Error> {
     // A write must not choose its key by a stale read.
     let leader = Params::default();
     let params = match action {
@@ -100,29 +107,26 @@ pub(super) async fn resolve(
     Ok(key)
 }
 
-/// Like [`resolve`] for a read. A blocking query for a missing `a//b` first waits until that key or `a/b` is created.
-pub(super) async fn resolve_blocking(
+/// Like [`resolve`] for a read, and also returns the parameters for that read. A blocking query for a missing `a//b` first waits
+/// until that key or `a/b` is created.
+pub(super) async fn resolve_blocking<'p>(
     context: &Context,
-    params: &mut Params,
-    name: String,
+    params: &'p Params,
+    name: &str,
     extent: Extent,
-) -> Result<String, Error> {
-    let key = resolve(context, params, name.clone(), Action::Read(extent)).await?;
+) -> Result<(String, Cow<'p, Params>), Error> {
+    let action = Action::Read(extent);
+    let key = resolve(context, params, name.to_owned(), action).await?;
+    let may_wait = needs_lookup(name, params) && params.has("index") && has_extra_slashes(&key);
     let keys = StoredKeys { context, params };
-    let is_decided =
-        !params.has("index") || !has_extra_slashes(&key) || keys.has(&key, extent).await?;
-    if is_decided {
-        return Ok(key);
+    if !may_wait || !Box::pin(keys.wait_if_missing(&key, extent)).await? {
+        return Ok((key, Cow::Borrowed(params)));
     }
 
-    let wait = |key: &str| Box::pin(read(context, params, extent.query(key)));
-    let both = select(wait(&key), wait(&without_extra_slashes(&key)));
-    if let Either::Right((Err(_), literal)) = both.await {
-        // The token may read only the literal name. The read that follows reports an error of this wait.
-        let _ = literal.await;
-    }
-    params.put_first("index", "0");
-    resolve(context, params, name, Action::Read(extent)).await
+    let key = resolve(context, params, name.to_owned(), action).await?;
+    let mut params = params.clone();
+    params.set("index", "0");
+    Ok((key, Cow::Owned(params)))
 }
 
 /// The keys that the token of a request can see.
@@ -198,13 +202,45 @@ impl StoredKeys<'_> {
         Ok(())
     }
 
+    /// Returns false if `key` exists. Otherwise waits for a change of it or of its plain spelling.
+    async fn wait_if_missing(&self, key: &str, extent: Extent) -> Result<bool, Error> {
+        if self.has(key, extent).await? {
+            return Ok(false);
+        }
+
+        let plain = without_extra_slashes(key);
+        let of_literal = pin!(self.wait(key, extent));
+        let of_plain = pin!(self.wait(&plain, extent));
+        if let Either::Right((Err(_), literal)) = select(of_literal, of_plain).await {
+            // The token may read only the literal name. The read that follows reports an error of this wait.
+            let _ = literal.await;
+        }
+        Ok(true)
+    }
+
+    async fn wait(&self, name: &str, extent: Extent) -> Result<(), Error> {
+        let Self { context, params } = self;
+        match extent {
+            Extent::Key => drop(read(context, params, &queries::kv_get(name.to_owned())).await?),
+            Extent::Prefix => drop(read(context, params, &first_key(name)).await?),
+        }
+        Ok(())
+    }
+
     async fn has(&self, name: &str, extent: Extent) -> Result<bool, Error> {
-        match read_now(self.context, self.params, extent.query(name)).await {
-            Ok(Answer::KvPage(page)) => Ok(!page.keys.is_empty()),
-            Ok(answer) => Ok(matches!(answer, Answer::Kv(Some(_)))),
+        let Self { context, params } = self;
+        let found = match extent {
+            Extent::Key => read_now(context, params, queries::kv_get(name.to_owned()))
+                .await
+                .map(|entry| entry.is_some()),
+            Extent::Prefix => read_now(context, params, first_key(name))
+                .await
+                .map(|page| !page.keys.is_empty()),
+        };
+        match found {
             // The request itself is authorized for the key that it ends up with.
             Err(error) if error.status == StatusCode::FORBIDDEN => Ok(false),
-            Err(error) => Err(error),
+            found => found,
         }
     }
 }

@@ -1,18 +1,11 @@
 //! The HTTP API under `/v1`, with Consul's paths, status codes, headers and messages.
 //!
-//! To add a route:
-//! 1. `server/route.rs`: add its path and methods to the table, and a variant to the enum of its family. Its query
-//!    parameters go into `server/parameters.rs`.
-//! 2. `server/authorization.rs`: declare where the route is authorized. If this agent checks it, name the permission there.
-//!    A route that reads or changes the cluster's state is `CheckedByServer`: its permission belongs to the query or
-//!    command that it sends, in `agent/acl/src/query_permissions.rs` and `command_permissions.rs`.
-//! 3. `server/dispatch.rs`: call its handler from the function of its family.
-//! 4. Write the handler in the file of the family, such as `endpoints/catalog.rs`, and its test in `tests/`.
-//! 5. Add a row to the table of permissions in `tests/access/requests.txt`, and one to the compatibility table in
-//!    `tests/clients/compatibility/http.rs`.
+//! To add an endpoint, write its handler and its row ([`Endpoint`]) in the file of its family, such as `endpoints/catalog.rs`.
+//! If it reads or changes the cluster's state, its permission belongs to the query or command that it sends, in `agent_acl`.
+//! Two tests then ask for a request in `tests/access/requests.txt`, and for a note in `tests/clients/compatibility/http.rs`.
 //!
-//! The API uses the rest of the node only through [`Api`]. It has no router library, because Consul matches the decoded
-//! path, answers a wrong method with its own body and `Allow` header, and labels metrics with the endpoint's pattern.
+//! `server/dispatch.rs` takes a request to its handler. There is no router library, because Consul matches the decoded path,
+//! answers a wrong method with its own body and `Allow` header, and labels metrics with the endpoint's path.
 //! HTTP/1 is implemented in `server/http1.rs`, which explains why. Paths outside the API belong to the web UI, in `pages.rs`.
 
 #![cfg_attr(
@@ -30,6 +23,8 @@ use agent_log::audit::AuditLog;
 
 mod blocking;
 mod compact_json;
+mod context;
+mod endpoint;
 mod endpoints;
 mod error;
 mod json;
@@ -50,11 +45,12 @@ mod sharing;
 mod tests;
 
 pub use agent_env::InProcess;
+use context::Context;
+pub use endpoint::{Endpoint, Permission};
 pub use endpoints::host::process as process_gauges;
-use server::Context;
 pub use server::listen::{BindError, UnixSocket, bind};
 pub use server::route::{endpoint_of, endpoints};
-pub use server::{Context as Server, Parts};
+pub use server::{Parts, Server};
 pub use settings::debug_config;
 pub use settings::{Build, Settings};
 

@@ -4,13 +4,11 @@ use super::Context;
 use super::blocking::read_now;
 use super::error::Error;
 use super::request::Params;
-use agent_state::{Answer, Query};
+use agent_state::queries;
 use agent_types::coordinate::RttOrder;
 
 /// The value of `?near=` that means the agent which receives the request.
 const AGENT: &str = "_agent";
-/// The parameter with the client's address, which the server adds for `Near` of prepared queries.
-pub(super) const CALLER: &str = "_ip";
 
 /// Sorts results by the distance of their nodes; does nothing without `?near=`.
 pub(super) struct NearSort(Option<RttOrder>);
@@ -25,9 +23,7 @@ impl NearSort {
             AGENT => &context.settings().node_name,
             node => node,
         };
-        let Answer::Coordinates(rows) = read_now(context, params, Query::Coordinates).await? else {
-            return Err(super::endpoints::catalog::unexpected());
-        };
+        let rows = read_now(context, params, queries::coordinates()).await?;
         let places = rows.iter().map(|row| (row.node.as_str(), &row.place));
         Ok(Self(RttOrder::new(node, places)))
     }

@@ -14,9 +14,9 @@ use serde_json::json;
 use super::error::{Error, wrong_method};
 use super::request::Request;
 use super::response::{self, Body, Response, Value};
+use super::server::dispatch::now;
 use super::server::gzip;
 use super::server::http1::ENTITY_TAG;
-use super::server::now;
 use super::{Context, Settings};
 use agent_config::UiConfig;
 

@@ -2,45 +2,18 @@
 
 use std::sync::Arc;
 
-use futures::future::ready;
-
 use super::Context;
-use super::blocking::{Headers, Read};
+use super::blocking::{Read, translated, typed};
 use super::error::Error;
 use super::request::Params;
 use super::response::{self, Body, Response};
-use super::result_filter::ResultFilter;
-use super::server::ResponseFuture;
 use super::sharing::{Question, SharedBody};
-use agent_node::Found;
-use agent_node::WholeCatalog;
-use agent_state::{Answer, Query};
+use agent_node::{Found, WholeCatalog};
+use agent_state::Query;
+use agent_state::queries::{FromAnswer, TypedQuery};
 
 /// Length of `?filter=` above which evaluation may be slow even for few rows.
 const SHORT_FILTER_BYTES_MAX: usize = 1024;
-
-/// A function that turns the answer to a read into a response. `T` is the endpoint's context value.
-pub(super) type Render<'s, T> = fn(&'s Context, Params, T, Answer, Headers) -> ResponseFuture<'s>;
-
-/// A context value that an endpoint passes to its [`Render`] function.
-pub(super) trait Kept: Send {
-    /// Renders the response directly from this server's catalog, for a token that may read all of it. Returns `None` if the
-    /// endpoint needs the [`Answer`], which holds a copy of, or a counted reference to, each row.
-    fn render_from_catalog(
-        &self,
-        _: &Context,
-        _: &Params,
-        _: WholeCatalog<'_>,
-    ) -> Option<Response> {
-        None
-    }
-}
-
-impl Kept for () {}
-impl Kept for bool {}
-impl Kept for String {}
-impl Kept for ResultFilter {}
-impl<T: Send> Kept for (ResultFilter, T) {}
 
 /// Distinguishes the responses that different endpoints render from the same query.
 #[derive(Clone, Copy)]
@@ -55,41 +28,48 @@ pub(super) enum Shape {
     Overview,
 }
 
-/// Reads from the node, then renders the response.
+/// Reads from the node, then renders the response from the rows, and adds the headers of a read.
 ///
-/// `query` comes with a context value for `render`. Thousands of blocking queries may wait here, so the future holds little more
-/// than the query, the parameters and that value. Memory for rendering is allocated after the wait.
-///
-/// Set `shared_as` if the response depends only on the answer and the parameters, so that requests can share it.
-pub(super) fn read_and_render<'s, T: Kept + 's>(
-    context: &'s Context,
-    params: Params,
-    query: Result<(Query, T), Error>,
+/// Set `shared_as` if the response depends only on the rows and the parameters, so that requests can share it.
+pub(super) fn list<T: FromAnswer>(
+    context: &Context,
+    params: &Params,
+    query: &TypedQuery<T>,
     shared_as: Option<Shape>,
-    render: Render<'s, T>,
-) -> ResponseFuture<'s> {
-    let prepared =
-        query.and_then(|(query, with)| Ok((Read::new(context, &params, &query)?, query, with)));
-    let (read, query, with) = match prepared {
-        Ok(prepared) => prepared,
-        Err(error) => return Box::pin(ready(Err(error))),
-    };
+    render: impl AsyncFnOnce(T) -> Result<Response, Error>,
+) -> impl Future<Output = Result<Response, Error>> {
+    list_or_catalog(context, params, query, shared_as, |_| None, render)
+}
+
+/// Like [`list`], but `from_catalog` may render the response directly from this server's catalog, for a token that may read all
+/// of it. That saves a copy of, or a counted reference to, each row.
+pub(super) async fn list_or_catalog<T: FromAnswer>(
+    context: &Context,
+    params: &Params,
+    query: &TypedQuery<T>,
+    shared_as: Option<Shape>,
+    from_catalog: impl FnOnce(WholeCatalog<'_>) -> Option<Response>,
+    render: impl AsyncFnOnce(T) -> Result<Response, Error>,
+) -> Result<Response, Error> {
+    let query = query.query();
+    let read = Read::new(context, params, query)?;
     // Register for a shared body before blocking, so that the first request to wake up sees that others need the same body.
-    let question = read
-        .blocks()
-        .then(|| question(context, &params, &query, shared_as))
-        .flatten();
-    Box::pin(async move {
-        let found = read.find(context, &query).await?;
-        let request = Request {
-            context,
-            params,
-            query,
-            read,
-            question,
-        };
-        Box::pin(request.respond(found, with, shared_as, render)).await
-    })
+    let question = if read.blocks() {
+        question(context, params, query, shared_as)
+    } else {
+        None
+    };
+    let found = read.find(context, query).await?;
+
+    let list = List {
+        context,
+        params,
+        query,
+        read: &read,
+        shared_as,
+        question,
+    };
+    Box::pin(list.respond(found, from_catalog, render)).await
 }
 
 /// Returns the entry through which requests with this query and these parameters share a body, or `None` if they cannot.
@@ -115,42 +95,43 @@ fn question(
 }
 
 /// A request whose blocking wait has ended.
-struct Request<'s> {
-    context: &'s Context,
-    params: Params,
-    query: Query,
-    read: Read,
+struct List<'a> {
+    context: &'a Context,
+    params: &'a Params,
+    query: &'a Query,
+    read: &'a Read,
+    shared_as: Option<Shape>,
     question: Option<Arc<Question>>,
 }
 
-impl<'s> Request<'s> {
-    async fn respond<T: Kept>(
+impl List<'_> {
+    async fn respond<T: FromAnswer>(
         self,
         found: Found,
-        with: T,
-        shared_as: Option<Shape>,
-        render: Render<'s, T>,
+        from_catalog: impl FnOnce(WholeCatalog<'_>) -> Option<Response>,
+        render: impl AsyncFnOnce(T) -> Result<Response, Error>,
     ) -> Result<Response, Error> {
         let Self {
             context,
             params,
             query,
             read,
+            shared_as,
             mut question,
         } = self;
 
         let has_long_filter = params
             .get("filter")
             .is_some_and(|text| text.len() > SHORT_FILTER_BYTES_MAX);
-        let is_large = found.is_large(&query) || has_long_filter;
+        let is_large = found.is_large(query) || has_long_filter;
         if is_large {
             agent_env::move_to_pool().await;
-            question = question.or_else(|| self::question(context, &params, &query, shared_as));
+            question = question.or_else(|| self::question(context, params, query, shared_as));
         }
 
-        let headers = read.headers(context, &found, found.index(&query));
+        let headers = read.headers(context, &found, found.index(query));
         let mut place = match &question {
-            Some(question) => Some(question.lock(found.version(&query)).await),
+            Some(question) => Some(question.lock(found.version(query)).await),
             None => None,
         };
         if let Some((body, is_filtered)) = place.as_deref().and_then(|place| place.as_ref()?.get())
@@ -163,22 +144,16 @@ impl<'s> Request<'s> {
         let mut memory = None;
         if is_large {
             agent_env::move_to_pool().await;
-            memory = Some(context.memory().reserve(found.bytes(&query)).await);
+            memory = Some(context.memory().reserve(found.bytes(query)).await);
             agent_env::move_to_pool().await;
         }
 
-        let catalog = found.whole_catalog();
-        let direct = catalog.and_then(|store| with.render_from_catalog(context, &params, store));
-        let (response, is_filtered) = match direct {
-            Some(response) => (headers.filtered(context, false).add_to(response), false),
+        let (response, is_filtered) = match found.whole_catalog().and_then(from_catalog) {
+            Some(response) => (response, false),
             None => {
-                let reply = found.reply_here(&query);
-                let answer = super::blocking::translated(context, reply.answer);
-                let headers = headers.filtered(context, reply.filtered);
-                (
-                    render(context, params, with, answer, headers).await?,
-                    reply.filtered,
-                )
+                let reply = found.reply_here(query);
+                let rows = typed(translated(context, reply.answer))?;
+                (render(rows).await?, reply.filtered)
             }
         };
 
@@ -190,6 +165,6 @@ impl<'s> Request<'s> {
         if let (Body::List(list), Some(memory)) = (&response.body, memory) {
             list.hold(memory, question);
         }
-        Ok(response)
+        Ok(headers.filtered(context, is_filtered).add_to(response))
     }
 }

@@ -1,6 +1,7 @@
 //! A request as handlers see it: decoded path, query parameters and a body with a size limit.
 
 use std::borrow::Cow;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -33,6 +34,8 @@ pub(super) struct Request {
     pub(super) method: Method,
     /// Percent-decoded.
     pub(super) path: String,
+    /// The length of the endpoint's own part of `path`.
+    pub(super) rest_start: usize,
     /// Parameters of the query string.
     pub(super) params: Params,
     /// The ACL token; empty if there is none.
@@ -40,14 +43,20 @@ pub(super) struct Request {
     /// Whether the request's token or address is over its rate limit. The handler must then refuse it unless it is exempt, such
     /// as a report of a failing check.
     pub(super) is_over_limit: bool,
-    /// The request's connection; `None` in a copy made by `without_body`.
-    http1: Option<Http1Stream>,
+    /// The client's address.
+    pub(super) from: SocketAddr,
+    /// The request's connection.
+    http1: Http1Stream,
 }
 
 impl Request {
     /// # Errors
     /// 400 when the path cannot be decoded or has characters that cannot be printed.
-    pub(super) fn new(head: RequestHead, http1: Http1Stream) -> Result<Self, Error> {
+    pub(super) fn new(
+        head: RequestHead,
+        http1: Http1Stream,
+        from: SocketAddr,
+    ) -> Result<Self, Error> {
         let mut path = head.target;
         let mut params = Params::default();
         // Collapse leading slashes. A client sends two if its configured address ends in a slash.
@@ -74,7 +83,7 @@ impl Request {
         // Default to Consul's snapshot format only for third-party clients. This project's own clients send no `User-Agent`, and
         // in release 0.2.0 they cannot read Consul's format.
         if head.has_user_agent && path == "/v1/snapshot" && !params.has("format") {
-            params.put_first("format", "consul");
+            params.set("format", "consul");
         }
 
         match decode(&path, false) {
@@ -106,37 +115,44 @@ impl Request {
         Ok(Self {
             method: head.method,
             path,
+            rest_start: 0,
             params,
             token,
             is_over_limit: false,
-            http1: Some(http1),
+            from,
+            http1,
         })
+    }
+
+    /// The path after the endpoint's own part, such as a key.
+    pub(super) fn rest(&self) -> &str {
+        &self.path[self.rest_start..]
+    }
+
+    /// The name or ID that the rest of the path is.
+    ///
+    /// # Errors
+    /// 400 with the text `missing` if it is empty.
+    pub(super) fn name(&self, missing: &'static str) -> Result<String, Error> {
+        match self.rest() {
+            "" => Err(Error::bad_request(missing)),
+            name => Ok(name.to_owned()),
+        }
+    }
+
+    /// The client's IP address; `None` on a Unix socket.
+    pub(super) fn client_ip(&self) -> Option<IpAddr> {
+        (self.from != agent_env::NO_ADDRESS).then_some(self.from.ip())
     }
 
     /// See [`Http1Stream::keep_sample`].
     pub(super) fn keep_sample(&self, sample: Box<Sample>, is_stream: bool) {
-        if let Some(http1) = &self.http1 {
-            http1.keep_sample(sample, is_stream);
-        }
+        self.http1.keep_sample(sample, is_stream);
     }
 
     /// See [`Http1Stream::count_as_refused`].
     pub(super) fn count_as_refused(&self) {
-        if let Some(http1) = &self.http1 {
-            http1.count_as_refused();
-        }
-    }
-
-    /// A copy of a request whose body is not needed.
-    pub(super) fn without_body(&self) -> Self {
-        Self {
-            method: self.method.clone(),
-            path: self.path.clone(),
-            params: self.params.clone(),
-            token: self.token.clone(),
-            is_over_limit: self.is_over_limit,
-            http1: None,
-        }
+        self.http1.count_as_refused();
     }
 
     /// Reads a body of at most `limit` bytes. `setting` names the setting that raises the limit, if any. Returns an empty body if
@@ -145,11 +161,7 @@ impl Request {
     /// # Errors
     /// 413 if the body is too large, without reading it if the client announced its length; 408 if it takes too long; 400 if the
     /// client disconnects.
-    pub(super) async fn body(
-        &mut self,
-        limit: usize,
-        setting: Option<&str>,
-    ) -> Result<Bytes, Error> {
+    pub(super) async fn body(&self, limit: usize, setting: Option<&str>) -> Result<Bytes, Error> {
         self.body_within(limit, setting, BODY_TIMEOUT).await
     }
 
@@ -157,7 +169,7 @@ impl Request {
     ///
     /// # Errors
     /// Those of [`Request::body`].
-    pub(super) async fn json_body(&mut self, settings: &Settings) -> Result<Bytes, Error> {
+    pub(super) async fn json_body(&self, settings: &Settings) -> Result<Bytes, Error> {
         let limit = settings.http_max_request_body_size;
         let body = self.body(limit, Some("http_max_request_body_size")).await?;
         Ok(ready_to_decode(body).await)
@@ -165,15 +177,12 @@ impl Request {
 
     /// As [`Request::body`], with another time limit.
     pub(super) async fn body_within(
-        &mut self,
+        &self,
         limit: usize,
         setting: Option<&str>,
         time: Duration,
     ) -> Result<Bytes, Error> {
-        let Some(http1) = &self.http1 else {
-            return Ok(Bytes::new());
-        };
-        match tokio::time::timeout(time, http1.body(limit)).await {
+        match tokio::time::timeout(time, self.http1.body(limit)).await {
             Ok(Ok(body)) => Ok(body),
             Ok(Err(BodyError::TooLong(len))) => Err(Error::too_large(len, limit, setting)),
             Ok(Err(BodyError::Broken(error))) => Err(Error::bad_request(error.to_string())),
@@ -247,9 +256,10 @@ impl Params {
         }
     }
 
-    /// Inserts a parameter before all others, so that it overrides any other with the same name.
-    pub(super) fn put_first(&mut self, name: &str, value: &str) {
-        let pairs = std::iter::once((name, value)).chain(self.pairs());
+    /// Sets a parameter, in place of any with the same name.
+    pub(super) fn set(&mut self, name: &str, value: &str) {
+        let others = self.pairs().filter(|(other, _)| *other != name);
+        let pairs = std::iter::once((name, value)).chain(others);
         let parsed = Self::parse(&join_pairs(pairs));
         *self = Self {
             cache_control: self.cache_control,
@@ -463,7 +473,7 @@ mod tests {
     #[test]
     fn prepended_parameter_comes_before_others_of_the_same_name() {
         let mut params = Params::parse("a=1&x=%26%3B&a=2");
-        params.put_first("a", "::1");
+        params.set("a", "::1");
         assert_eq!(params.all("a").collect::<Vec<_>>(), ["::1", "1", "2"]);
         assert_eq!(params.get("x"), Some("&;"));
     }

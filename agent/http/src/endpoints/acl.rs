@@ -10,12 +10,13 @@ use uuid::Uuid;
 use super::catalog::unexpected;
 use super::unsupported;
 use crate::Context;
-use crate::blocking::{Headers, check_scope, read};
+use crate::blocking::{Headers, check_scope, read_untyped};
+use crate::endpoint::{Datacenter, Endpoint, Permission};
 use crate::error::Error;
 use crate::json;
 use crate::request::{Params, Request};
 use crate::response::Response;
-use crate::server::route::Acl;
+use agent_acl::{Access, Resource};
 use agent_node::ReadOptions;
 use agent_state::{
     AclAnswer, AclCommand, AclGrants, AclPolicy, AclQuery, AclRole, Answer, Command, NodeIdentity,
@@ -24,14 +25,18 @@ use agent_state::{
 use agent_types::name::{StraySpace, check_trimmed};
 use objects::Names;
 
-mod auth_methods;
-mod login;
+pub(super) mod auth_methods;
+pub(super) mod login;
 mod objects;
-mod policies;
-mod replication;
-mod roles;
-mod templates;
-mod tokens;
+pub(super) mod policies;
+pub(super) mod replication;
+pub(super) mod roles;
+pub(super) mod templates;
+pub(super) mod tokens;
+
+/// The permissions of endpoints that read and write stored ACL objects.
+const READ: Permission = Permission::Agent(Resource::Acl, Access::Read);
+const WRITE: Permission = Permission::Agent(Resource::Acl, Access::Write);
 
 /// Server-set fields of ACL objects. Clients send them back in updates, so they are ignored.
 const IGNORED_FIELDS: &[&str] = &[
@@ -47,53 +52,23 @@ const IGNORED_FIELDS: &[&str] = &[
     "resolvedbyagent",
 ];
 
-/// Handles all routes under `/v1/acl/`.
-pub(crate) async fn handle(
+/// Runs the handler of an endpoint that needs ACLs.
+pub(crate) async fn call(
     context: &Context,
-    route: Acl,
-    request: Request,
-    rest: String,
+    endpoint: &Endpoint,
+    request: &Request,
 ) -> Result<Response, Error> {
     if !context.settings().acl {
         return Err(unsupported::acl_disabled());
     }
-    check_scope(context.settings(), &request.params)?;
-    let primary = if replication::is_of_primary(route, request.method.as_str()) {
+    check_scope(&request.params)?;
+
+    let primary = if endpoint.datacenter == Datacenter::AclSource {
         replication::primary(context).await?
     } else {
         None
     };
-    let context = primary.as_ref().unwrap_or(context);
-    match route {
-        Acl::Bootstrap => tokens::bootstrap(context, request).await,
-        Acl::Login => login::login(context, request).await,
-        Acl::OidcAuthUrl => login::oidc_auth_url(context, request).await,
-        Acl::OidcCallback => login::oidc_callback(context, request).await,
-        Acl::OidcMethods => login::oidc_methods(context, &request).await,
-        Acl::Logout => login::logout(context, &request).await,
-        Acl::Replication => replication::show(context, &request).await,
-        Acl::Tokens => tokens::list(context, &request).await,
-        Acl::TokenCreate => tokens::create(context, request).await,
-        Acl::TokenSelf => tokens::own(context, &request).await,
-        Acl::Token => tokens::one(context, request, rest).await,
-        Acl::Policies => policies::list(context, &request).await,
-        Acl::PolicyCreate => policies::create(context, request).await,
-        Acl::PolicyByName => objects::show_named::<AclPolicy>(context, &request, rest).await,
-        Acl::Policy => policies::one(context, request, rest).await,
-        Acl::Roles => roles::list(context, &request).await,
-        Acl::RoleCreate => roles::create(context, request).await,
-        Acl::RoleByName => objects::show_named::<AclRole>(context, &request, rest).await,
-        Acl::Role => roles::one(context, request, rest).await,
-        Acl::AuthMethods => auth_methods::list(context, &request).await,
-        Acl::AuthMethodCreate => auth_methods::create(context, request).await,
-        Acl::AuthMethod => auth_methods::one(context, request, rest).await,
-        Acl::BindingRules => auth_methods::rules(context, &request).await,
-        Acl::BindingRuleCreate => auth_methods::create_rule(context, request).await,
-        Acl::BindingRule => auth_methods::one_rule(context, request, rest).await,
-        Acl::TemplatedPolicies => Ok(templates::list(context, &request)),
-        Acl::TemplatedPolicyByName => templates::named(context, &request, &rest),
-        Acl::TemplatedPolicyPreview => templates::preview(context, request, &rest).await,
-    }
+    (endpoint.handler)(primary.as_ref().unwrap_or(context), request).await
 }
 
 /// Reads ACL objects for a response, with its headers. Honours the request's consistency mode and `?index=`.
@@ -102,7 +77,7 @@ async fn read_acl(
     params: &Params,
     query: AclQuery,
 ) -> Result<(AclAnswer, Headers), Error> {
-    match read(context, params, Query::Acl(query)).await? {
+    match read_untyped(context, params, Query::Acl(query)).await? {
         (Answer::Acl(answer), headers) => Ok((answer, headers)),
         _ => Err(unexpected()),
     }
@@ -121,7 +96,7 @@ async fn read_acl_now(context: &Context, query: AclQuery) -> Result<AclAnswer, E
 
 /// Proposes a change; false if the object was modified concurrently.
 async fn change(context: &Context, step: AclCommand) -> Result<bool, Error> {
-    match context.propose(Command::Acl(step)).await? {
+    match context.write(Command::Acl(step)).await? {
         Outcome::Error {
             code: Refusal::AclChanged,
             ..
@@ -150,7 +125,7 @@ fn changed_again() -> Error {
 /// Reads and decodes the request's JSON body.
 async fn decode_body<T: DeserializeOwned>(
     context: &Context,
-    request: &mut Request,
+    request: &Request,
 ) -> Result<T, Error> {
     let body = request.json_body(context.settings()).await?;
     let decoded = json::decode_strict(&body, IGNORED_FIELDS)?;

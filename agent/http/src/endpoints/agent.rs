@@ -9,19 +9,110 @@ use hyper::StatusCode;
 use serde::Serialize;
 use uuid::Uuid;
 
-use super::catalog::named;
 use super::host;
 use crate::blocking::mark_filtered;
+use crate::endpoint::Permission::{Agent, CheckedByHandler, Host, Public};
+use crate::endpoint::{Datacenter, Endpoint, Limit, Permission, endpoint};
 use crate::error::Error;
 use crate::request::{Params, Request};
 use crate::response::{Body, Response, Value, empty};
 use crate::result_filter::ResultFilter;
-use crate::server::route::Agent as AgentRoute;
 use crate::{Context, Settings};
+use agent_acl::{Access, Resource};
 use agent_config::discovery;
 use agent_gossip::{JoinError, Member};
 use agent_state::filter::schema;
 use agent_types::coordinate::Coordinate;
+
+pub(crate) const ENDPOINTS: &[Endpoint] = &[
+    endpoint!(
+        GET,
+        "/v1/agent/self",
+        Host(Resource::Agent, Access::Read),
+        self_
+    )
+    .datacenter(Datacenter::Own)
+    .limit(Limit::Exempt),
+    endpoint!(GET, "/v1/agent/members", CheckedByHandler, members)
+        .params(&["wan", "filter"])
+        .datacenter(Datacenter::Own)
+        .limit(Limit::Exempt),
+    endpoint!(
+        PUT,
+        "/v1/agent/join/",
+        Host(Resource::Agent, Access::Write),
+        join
+    )
+    .params(&["wan", "accept-primary"])
+    .datacenter(Datacenter::Own)
+    .limit(Limit::Exempt),
+    // Leaving removes the instances and sessions of every team on this node.
+    endpoint!(
+        PUT,
+        "/v1/agent/leave",
+        Agent(Resource::Agent, Access::Write),
+        leave
+    )
+    .params(&["linger"])
+    .datacenter(Datacenter::Own)
+    .limit(Limit::Exempt),
+    endpoint!(
+        PUT,
+        "/v1/agent/force-leave/",
+        Agent(Resource::Operator, Access::Write),
+        force_leave
+    )
+    .params(&["wan", "prune"])
+    .datacenter(Datacenter::Own)
+    .limit(Limit::Exempt),
+    endpoint!(
+        PUT,
+        "/v1/agent/reload",
+        Host(Resource::Agent, Access::Write),
+        reload
+    )
+    .datacenter(Datacenter::Own)
+    .limit(Limit::Exempt),
+    endpoint!(GET, "/v1/agent/metrics", READ_METRICS, metrics)
+        .params(&["format"])
+        .datacenter(Datacenter::Own)
+        .limit(Limit::Exempt),
+    endpoint!(
+        GET,
+        "/v1/agent/metrics/stream",
+        READ_METRICS,
+        metrics_stream
+    )
+    .datacenter(Datacenter::Own)
+    .limit(Limit::Exempt)
+    .streams(),
+    endpoint!(GET, "/v1/agent/monitor", READ_LOG, monitor)
+        .params(&["loglevel", "logjson"])
+        .datacenter(Datacenter::Own)
+        .limit(Limit::Exempt)
+        .streams(),
+    endpoint!(
+        GET,
+        "/v1/agent/host",
+        Host(Resource::Operator, Access::Read),
+        host
+    )
+    .datacenter(Datacenter::Own)
+    .limit(Limit::Exempt),
+    // Probes have no token, and these endpoints reveal no more than an open port does.
+    endpoint!(GET, "/v1/agent/version", Public, version)
+        .datacenter(Datacenter::Own)
+        .limit(Limit::Exempt),
+    endpoint!(GET, "/v1/agent/ready", Public, ready)
+        .datacenter(Datacenter::Own)
+        .limit(Limit::Exempt),
+];
+
+/// Streams check their permission again while they last.
+const READ_METRICS: Permission = Host(Resource::Agent, Access::Read);
+
+/// The log contains the names of services, checks and nodes.
+const READ_LOG: Permission = Agent(Resource::Agent, Access::Read);
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
@@ -85,8 +176,7 @@ impl MemberView {
     }
 }
 
-/// `GET /v1/agent/self`.
-pub(crate) fn self_(context: &Context, request: &Request) -> Response {
+async fn self_(context: &Context, request: &Request) -> Result<Response, Error> {
     let settings = context.settings();
     let mut stats = context.node().info();
     if let Some(build) = stats.get_mut("build") {
@@ -110,7 +200,7 @@ pub(crate) fn self_(context: &Context, request: &Request) -> Response {
         meta: context.node().meta(),
         xds: xds_view(settings),
     };
-    context.json(&request.params, &view)
+    Ok(context.json(&request.params, &view))
 }
 
 /// The gRPC ports for proxies and the supported Envoy versions; `None` if gRPC is disabled.
@@ -123,8 +213,7 @@ fn xds_view(settings: &Settings) -> Option<serde_json::Value> {
     }))
 }
 
-/// `GET /v1/agent/members`.
-pub(crate) fn members(context: &Context, request: &Request) -> Result<Response, Error> {
+async fn members(context: &Context, request: &Request) -> Result<Response, Error> {
     let filter = ResultFilter::from_params(&request.params, &schema::MEMBER)?;
     let pools = context.node().membership().pools();
     let members = if is_wan(&request.params) {
@@ -137,13 +226,9 @@ pub(crate) fn members(context: &Context, request: &Request) -> Result<Response, 
     Ok(mark_filtered(context, response, members.is_partial))
 }
 
-/// `PUT /v1/agent/join/ADDRESS`: joins the gossip pool of that agent.
-pub(crate) async fn join(
-    context: &Context,
-    request: &Request,
-    address: String,
-) -> Result<Response, Error> {
-    let address = named(address, "Missing address")?;
+/// Joins the gossip pool of that agent.
+async fn join(context: &Context, request: &Request) -> Result<Response, Error> {
+    let address = request.name("Missing address")?;
     discovery::check_address(&address).map_err(Error::bad_request)?;
     let accepts_primary = request.params.is_set("accept-primary");
     if accepts_primary && !is_wan(&request.params) {
@@ -177,8 +262,8 @@ pub(crate) async fn join(
     Ok(empty(StatusCode::OK))
 }
 
-/// `PUT /v1/agent/leave`. Responds when the agent has left. With `linger`, it then waits for a signal before it exits.
-pub(crate) async fn leave(context: &Context, request: &Request) -> Result<Response, Error> {
+/// Responds when the agent has left. With `linger`, it then waits for a signal before it exits.
+async fn leave(context: &Context, request: &Request) -> Result<Response, Error> {
     if request.params.has("linger") {
         context.node().linger_after_leave();
     }
@@ -186,13 +271,9 @@ pub(crate) async fn leave(context: &Context, request: &Request) -> Result<Respon
     Ok(empty(StatusCode::OK))
 }
 
-/// `PUT /v1/agent/force-leave/NODE`: forces a failed member into the left state.
-pub(crate) async fn force_leave(
-    context: &Context,
-    request: &Request,
-    name: String,
-) -> Result<Response, Error> {
-    let name = named(name, "Missing node name")?;
+/// Forces a failed member into the left state.
+async fn force_leave(context: &Context, request: &Request) -> Result<Response, Error> {
+    let name = request.name("Missing node name")?;
     let prune = request.params.has("prune");
     if is_wan(&request.params) {
         context
@@ -210,8 +291,8 @@ pub(crate) async fn force_leave(
     Ok(empty(StatusCode::OK))
 }
 
-/// `PUT /v1/agent/reload`: reloads the configuration files.
-pub(crate) async fn reload(context: &Context) -> Result<Response, Error> {
+/// Reloads the configuration files.
+async fn reload(context: &Context, _: &Request) -> Result<Response, Error> {
     let process = Arc::clone(context.process());
     let reload = move || process.reload().map_err(|error| error.to_string());
     context
@@ -227,14 +308,14 @@ pub(crate) async fn reload(context: &Context) -> Result<Response, Error> {
     Ok(response)
 }
 
-/// `GET /v1/agent/metrics`: the metrics of the last complete interval, as JSON or for Prometheus.
-pub(crate) fn metrics(context: &Context, request: &Request) -> Response {
+/// The metrics of the last complete interval, as JSON or for Prometheus.
+async fn metrics(context: &Context, request: &Request) -> Result<Response, Error> {
     let gauges = context.node().gauges().into_iter().chain(host::process());
     context.metrics().replace_gauges(gauges);
     if request.params.get("format") != Some("prometheus") {
-        return context.json(&request.params, &context.metrics().summary());
+        return Ok(context.json(&request.params, &context.metrics().summary()));
     }
-    match context.metrics().prometheus() {
+    Ok(match context.metrics().prometheus() {
         Some(text) => {
             let mut response = crate::response::text(StatusCode::OK, text);
             let kind = Value::Static("text/plain; version=0.0.4; charset=utf-8");
@@ -247,11 +328,11 @@ pub(crate) fn metrics(context: &Context, request: &Request) -> Response {
             response.set("X-Consul-Reason", Value::Static(why));
             response
         }
-    }
+    })
 }
 
-/// `GET /v1/agent/metrics/stream`: streams [`metrics`] immediately and then at the end of each interval.
-pub(crate) fn metrics_stream(context: &Context) -> Response {
+/// Streams [`metrics`] immediately and then at the end of each interval.
+async fn metrics_stream(context: &Context, _: &Request) -> Result<Response, Error> {
     let metrics = context.shared_metrics();
     let node = context.node().clone();
     let state = (metrics, node, true);
@@ -267,27 +348,27 @@ pub(crate) fn metrics_stream(context: &Context) -> Response {
     let lines = lines.take_until(context.shutdown().clone().cancelled_owned());
     let mut response = Response::new(
         StatusCode::OK,
-        Body::Stream(context.until_denied(AgentRoute::MetricsStream, lines)),
+        Body::Stream(context.until_denied(READ_METRICS, lines)),
     );
     response.set("Content-Type", Value::Static("application/json"));
-    response
+    Ok(response)
 }
 
-/// `GET /v1/agent/host`: facts about the machine.
-pub(crate) fn host(context: &Context, request: &Request) -> Response {
-    context.json(&request.params, &host::collect(context.unix_ms()))
+/// Facts about the machine.
+async fn host(context: &Context, request: &Request) -> Result<Response, Error> {
+    Ok(context.json(&request.params, &host::collect(context.unix_ms())))
 }
 
-/// `GET /v1/agent/ready`, for readiness probes: 200 `ready`, or 503 with the reason. Not in Consul.
-pub(crate) fn ready(context: &Context) -> Response {
-    match context.node().own_health().not_ready() {
+/// For readiness probes: 200 `ready`, or 503 with the reason. Not in Consul.
+async fn ready(context: &Context, _: &Request) -> Result<Response, Error> {
+    Ok(match context.node().own_health().not_ready() {
         None => crate::response::text(StatusCode::OK, "ready".to_owned()),
         Some(why) => crate::response::text(StatusCode::SERVICE_UNAVAILABLE, why),
-    }
+    })
 }
 
-/// `GET /v1/agent/version`, which is also the liveness probe: 503 with the reason if the agent is stuck.
-pub(crate) fn version(context: &Context, request: &Request) -> Response {
+/// The version, which is also the liveness probe: 503 with the reason if the agent is stuck.
+async fn version(context: &Context, request: &Request) -> Result<Response, Error> {
     #[derive(Serialize)]
     struct Version<'a> {
         #[serde(rename = "SHA")]
@@ -300,7 +381,7 @@ pub(crate) fn version(context: &Context, request: &Request) -> Response {
         fips: &'a str,
     }
     if let Some(why) = context.node().own_health().not_live() {
-        return crate::response::text(StatusCode::SERVICE_UNAVAILABLE, why);
+        return Ok(crate::response::text(StatusCode::SERVICE_UNAVAILABLE, why));
     }
     let settings = context.settings();
     let version = Version {
@@ -309,11 +390,11 @@ pub(crate) fn version(context: &Context, request: &Request) -> Response {
         version: settings.build.version,
         fips: "",
     };
-    context.json(&request.params, &version)
+    Ok(context.json(&request.params, &version))
 }
 
-/// `GET /v1/agent/monitor`: streams the log.
-pub(crate) fn monitor(context: &Context, request: &Request) -> Result<Response, Error> {
+/// Streams the log.
+async fn monitor(context: &Context, request: &Request) -> Result<Response, Error> {
     let asked = request.params.non_empty("loglevel").unwrap_or("INFO");
     let level =
         level(asked).ok_or_else(|| Error::bad_request(format!("Unknown log level: {asked}")))?;
@@ -323,7 +404,7 @@ pub(crate) fn monitor(context: &Context, request: &Request) -> Result<Response, 
     let lines = lines.take_until(context.shutdown().clone().cancelled_owned());
     let mut response = Response::new(
         StatusCode::OK,
-        Body::Stream(context.until_denied(AgentRoute::Monitor, lines)),
+        Body::Stream(context.until_denied(READ_LOG, lines)),
     );
     let kind = Value::Static("text/plain; charset=utf-8");
     response.set("Content-Type", kind);

@@ -11,7 +11,9 @@ use uuid::Uuid;
 
 use super::catalog::unexpected;
 use crate::Context;
-use crate::blocking::{check_scope, read};
+use crate::blocking::{check_scope, read_untyped};
+use crate::endpoint::Permission::CheckedByServer;
+use crate::endpoint::{Endpoint, Limit, endpoint};
 use crate::error::Error;
 use crate::json;
 use crate::request::{Request, parse_u64};
@@ -19,6 +21,33 @@ use crate::response::Response;
 use agent_leader::autopilot::{ClusterHealth, ServerHealth};
 use agent_state::{Answer, Autopilot, Command, Outcome, Query};
 use agent_types::duration;
+
+pub(crate) const ENDPOINTS: &[Endpoint] = &[
+    endpoint!(
+        GET,
+        "/v1/operator/autopilot/configuration",
+        CheckedByServer,
+        configuration
+    )
+    .blocks()
+    .limit(Limit::Exempt),
+    endpoint!(
+        PUT,
+        "/v1/operator/autopilot/configuration",
+        CheckedByServer,
+        set_configuration
+    )
+    .params(&["cas"])
+    .limit(Limit::Exempt),
+    endpoint!(
+        GET,
+        "/v1/operator/autopilot/health",
+        CheckedByServer,
+        health
+    )
+    .limit(Limit::Exempt),
+    endpoint!(GET, "/v1/operator/autopilot/state", CheckedByServer, state).limit(Limit::Exempt),
+];
 
 /// The autopilot configuration in Consul's JSON.
 #[derive(Debug, Serialize)]
@@ -141,22 +170,19 @@ fn malformed(reason: impl Display) -> Error {
     Error::bad_request(format!("Error parsing autopilot config: {reason}"))
 }
 
-/// `/v1/operator/autopilot/configuration`: reads or writes the configuration. With `?cas=`, writes only if it was last modified
-/// at that index.
-pub(crate) async fn configuration(
-    context: &Context,
-    mut request: Request,
-) -> Result<Response, Error> {
-    if request.method == "GET" {
-        let (answer, headers) = read(context, &request.params, Query::Autopilot).await?;
-        let Answer::Autopilot(row) = answer else {
-            return Err(unexpected());
-        };
-        let settings = Settings::from(row.unwrap_or_default());
-        return Ok(headers.add_to(context.json(&request.params, &settings)));
-    }
+/// The settings of autopilot.
+async fn configuration(context: &Context, request: &Request) -> Result<Response, Error> {
+    let (answer, headers) = read_untyped(context, &request.params, Query::Autopilot).await?;
+    let Answer::Autopilot(row) = answer else {
+        return Err(unexpected());
+    };
+    let settings = Settings::from(row.unwrap_or_default());
+    Ok(headers.add_to(context.json(&request.params, &settings)))
+}
 
-    check_scope(context.settings(), &request.params)?;
+/// Replaces the settings of autopilot.
+async fn set_configuration(context: &Context, request: &Request) -> Result<Response, Error> {
+    check_scope(&request.params)?;
     let cas = match request.params.get("cas") {
         None => None,
         Some(text) => Some(parse_u64(text).map_err(|reason| {
@@ -248,9 +274,9 @@ fn stable_since(server: &ServerHealth) -> String {
     second.unwrap_or(jiff::Timestamp::MAX).to_string()
 }
 
-/// `GET /v1/operator/autopilot/health`: 200 if all servers are healthy, else 429 with the same body.
-pub(crate) async fn health(context: &Context, request: &Request) -> Result<Response, Error> {
-    check_scope(context.settings(), &request.params)?;
+/// 200 if all servers are healthy, else 429 with the same body.
+async fn health(context: &Context, request: &Request) -> Result<Response, Error> {
+    check_scope(&request.params)?;
     let found = context.node().health().await?;
     let shown = Health {
         healthy: found.healthy,
@@ -317,9 +343,9 @@ impl<'a> From<&'a ServerHealth> for StateEntry<'a> {
     }
 }
 
-/// `GET /v1/operator/autopilot/state`: the health of the servers with more details.
-pub(crate) async fn state(context: &Context, request: &Request) -> Result<Response, Error> {
-    check_scope(context.settings(), &request.params)?;
+/// The health of the servers with more details.
+async fn state(context: &Context, request: &Request) -> Result<Response, Error> {
+    check_scope(&request.params)?;
     let found = context.node().health().await?;
     Ok(context.json(&request.params, &shown(&found)))
 }

@@ -7,31 +7,65 @@ mod service_names;
 
 use std::collections::BTreeMap;
 
-use futures::future::ready;
-
 use crate::Context;
-use crate::blocking::{Headers, check_scope};
+use crate::blocking::check_scope;
+use crate::endpoint::Permission::{CheckedByServer, Public};
+use crate::endpoint::{Datacenter, Endpoint, Limit, Selection, Subject, endpoint};
 use crate::error::Error;
 use crate::json;
 use crate::near_sort::NearSort;
-use crate::render::{Shape, read_and_render};
+use crate::render::{self, Shape};
 use crate::request::{Params, Request};
 use crate::response::Response;
 use crate::result_filter::ResultFilter;
-use crate::server::ResponseFuture;
 use agent_node::ReadOptions;
 use agent_state::filter::schema;
 use agent_state::name::is_same_name;
+use agent_state::queries::{self, TypedQuery};
 use agent_state::views::{CatalogService, NodeService, NodeWithServiceMap, NodeWithServices};
-use agent_state::{
-    Answer, Command, Deregister, Node, Query, ServiceHealth, ServiceNode, ServicesOfNode,
-};
+use agent_state::{Command, Deregister, Node, ServiceHealth, ServiceNode, ServicesOfNode};
 use bodies::{Deregistration, Registration};
-pub(crate) use service_names::services;
 
-/// `GET /v1/catalog/datacenters`: known datacenters, nearest first.
-pub(crate) async fn datacenters(context: &Context, request: &Request) -> Result<Response, Error> {
-    check_scope(context.settings(), &request.params)?;
+pub(crate) const ENDPOINTS: &[Endpoint] = &[
+    endpoint!(GET, "/v1/catalog/service/", CheckedByServer, service)
+        .params(&["tag", "filter", "near", "node-meta", "merge-central-config"])
+        .blocks_on(Selection::ByFilterOrToken)
+        .subject(Subject::Service),
+    endpoint!(
+        GET,
+        "/v1/catalog/services",
+        CheckedByServer,
+        service_names::services
+    )
+    .params(&["filter", "node-meta"])
+    .blocks_on(Selection::ByFilterOrToken),
+    endpoint!(GET, "/v1/catalog/nodes", CheckedByServer, nodes)
+        .params(&["filter", "near", "node-meta"])
+        .blocks_on(Selection::ByFilterOrToken),
+    endpoint!(GET, "/v1/catalog/node/", CheckedByServer, node)
+        .params(&["filter", "merge-central-config"])
+        .blocks_on(Selection::ByFilterOrToken),
+    endpoint!(
+        GET,
+        "/v1/catalog/node-services/",
+        CheckedByServer,
+        node_services
+    )
+    .params(&["filter", "merge-central-config"])
+    .blocks_on(Selection::ByFilterOrToken),
+    endpoint!(GET, "/v1/catalog/connect/", CheckedByServer, connect)
+        .params(&["tag", "filter", "near", "node-meta", "merge-central-config"])
+        .blocks_on(Selection::ByFilterOrToken)
+        .subject(Subject::Service),
+    endpoint!(GET, "/v1/catalog/datacenters", Public, datacenters).datacenter(Datacenter::Own),
+    endpoint!(PUT, "/v1/catalog/register", CheckedByServer, register).limit(Limit::UnlessBadNews),
+    endpoint!(PUT, "/v1/catalog/deregister", CheckedByServer, deregister)
+        .limit(Limit::UnlessBadNews),
+];
+
+/// Known datacenters, nearest first.
+async fn datacenters(context: &Context, request: &Request) -> Result<Response, Error> {
+    check_scope(&request.params)?;
     let found = context.node().datacenters().await?;
     let names: Vec<&str> = found
         .iter()
@@ -40,57 +74,84 @@ pub(crate) async fn datacenters(context: &Context, request: &Request) -> Result<
     Ok(context.json(&request.params, &names))
 }
 
-/// `GET /v1/catalog/nodes`.
-pub(crate) fn nodes(context: &Context, request: Request) -> ResponseFuture<'_> {
-    let params = request.params;
-    let parsed = ResultFilter::from_params(&params, &schema::NODE).map(|filter| {
-        let meta = node_meta(&params);
-        (Query::Nodes { meta }, filter)
-    });
-    read_and_render(context, params, parsed, Some(Shape::Nodes), show_nodes)
+/// All nodes.
+async fn nodes(context: &Context, request: &Request) -> Result<Response, Error> {
+    let params = &request.params;
+    let filter = ResultFilter::from_params(params, &schema::NODE)?;
+    let query = queries::nodes(node_meta(params));
+    render::list(
+        context,
+        params,
+        &query,
+        Some(Shape::Nodes),
+        async |mut nodes| {
+            let near = NearSort::from_params(context, params).await?;
+            near.sort(&mut nodes, |node| &node.node);
+            Ok(context.catalog_list(params, filter, nodes, |node, out| out.push(node)))
+        },
+    )
+    .await
 }
 
-fn show_nodes(
+/// The instances of a service.
+async fn service(context: &Context, request: &Request) -> Result<Response, Error> {
+    count_query(context, "catalog.service", request);
+    let params = &request.params;
+    let filter = ResultFilter::from_params(params, &schema::SERVICE_NODE)?;
+    let service = request.name("Missing service name")?;
+    let query = with_central_config(params, queries::service_nodes(service, tags(params)));
+    render::list(
+        context,
+        params,
+        &query,
+        Some(Shape::Instances),
+        async |found| show_instances(context, params, filter, found).await,
+    )
+    .await
+}
+
+/// The proxies and native instances that accept mesh connections for a service.
+async fn connect(context: &Context, request: &Request) -> Result<Response, Error> {
+    count_query(context, "catalog.connect", request);
+    let params = &request.params;
+    let filter = ResultFilter::from_params(params, &schema::SERVICE_NODE)?;
+    let service = request.name("Missing service name")?;
+    let query = with_central_config(params, queries::mesh_health(service, tags(params), false));
+    render::list(
+        context,
+        params,
+        &query,
+        Some(Shape::Instances),
+        async |found| {
+            let found = found
+                .into_iter()
+                .map(|ServiceHealth { node, service, .. }| ServiceNode { node, service })
+                .collect();
+            show_instances(context, params, filter, found).await
+        },
+    )
+    .await
+}
+
+async fn show_instances(
     context: &Context,
-    params: Params,
+    params: &Params,
     filter: ResultFilter,
-    answer: Answer,
-    headers: Headers,
-) -> ResponseFuture<'_> {
-    Box::pin(async move {
-        let Answer::Nodes(mut nodes) = answer else {
-            return Err(unexpected());
-        };
-        let near = NearSort::from_params(context, &params).await?;
-        near.sort(&mut nodes, |node| &node.node);
-        Ok(
-            headers
-                .add_to(context.catalog_list(&params, filter, nodes, |node, out| out.push(node))),
-        )
-    })
-}
-
-/// `GET /v1/catalog/service/NAME`: the instances of a service.
-pub(crate) fn service(context: &Context, request: Request, name: String) -> ResponseFuture<'_> {
-    count_query(context, "catalog.service", &request.params, &name);
-    instances(context, request, name, |service, tags| {
-        Query::ServiceNodes { service, tags }
-    })
-}
-
-/// `GET /v1/catalog/connect/NAME`: the proxies and native instances that accept mesh connections for a service.
-pub(crate) fn connect(context: &Context, request: Request, name: String) -> ResponseFuture<'_> {
-    count_query(context, "catalog.connect", &request.params, &name);
-    instances(context, request, name, |service, tags| Query::MeshHealth {
-        service,
-        tags,
-        passing: false,
-    })
+    mut found: Vec<ServiceNode>,
+) -> Result<Response, Error> {
+    let near = NearSort::from_params(context, params).await?;
+    near.sort(&mut found, |entry| &entry.node.node);
+    let meta = node_meta(params);
+    found.retain(|entry| has_meta(&entry.node, &meta));
+    Ok(context.catalog_list(params, filter, found, |entry, out| {
+        out.push(&CatalogService::of(entry))
+    }))
 }
 
 /// Counts a query for a service under Consul's metric names. Consul counts on the server, whereas this implementation counts on
 /// the agent that receives the request.
-pub(crate) fn count_query(context: &Context, family: &str, params: &Params, service: &str) {
+pub(crate) fn count_query(context: &Context, family: &str, request: &Request) {
+    let service = request.rest();
     if service.is_empty() {
         return;
     }
@@ -101,7 +162,7 @@ pub(crate) fn count_query(context: &Context, family: &str, params: &Params, serv
         return metrics.count_bounded(&format!("{family}.query"), &[]);
     }
     metrics.count_bounded(&format!("{family}.query"), &[("service", service)]);
-    let mut tags: Vec<_> = params.all("tag").collect();
+    let mut tags: Vec<_> = request.params.all("tag").collect();
     if !tags.is_empty() {
         // Sort the tags for a stable value, and join them into one label, because Prometheus forbids duplicate label names.
         tags.sort_unstable();
@@ -110,133 +171,56 @@ pub(crate) fn count_query(context: &Context, family: &str, params: &Params, serv
     }
 }
 
-fn instances(
-    context: &Context,
-    request: Request,
-    name: String,
-    query: impl FnOnce(String, Vec<String>) -> Query,
-) -> ResponseFuture<'_> {
-    let params = request.params;
-    let parsed = ResultFilter::from_params(&params, &schema::SERVICE_NODE).and_then(|filter| {
-        let query = query(named(name, "Missing service name")?, tags(&params));
-        Ok((with_central_config(&params, query), filter))
-    });
-    read_and_render(
-        context,
-        params,
-        parsed,
-        Some(Shape::Instances),
-        show_instances,
-    )
-}
-
-fn show_instances(
-    context: &Context,
-    params: Params,
-    filter: ResultFilter,
-    answer: Answer,
-    headers: Headers,
-) -> ResponseFuture<'_> {
-    Box::pin(async move {
-        let mut found = match answer {
-            Answer::ServiceNodes(found) => found,
-            Answer::ServiceHealth(found) => found
-                .into_iter()
-                .map(|ServiceHealth { node, service, .. }| ServiceNode { node, service })
-                .collect(),
-            _ => return Err(unexpected()),
-        };
-        let near = NearSort::from_params(context, &params).await?;
-        near.sort(&mut found, |entry| &entry.node.node);
-        let meta = node_meta(&params);
-        found.retain(|entry| has_meta(&entry.node, &meta));
-        let response = context.catalog_list(&params, filter, found, |entry, out| {
-            out.push(&CatalogService::of(entry))
-        });
-        Ok(headers.add_to(response))
+/// A node with its services by ID.
+async fn node(context: &Context, request: &Request) -> Result<Response, Error> {
+    services_of(context, request, |filter, found| {
+        let shows = |service: &NodeService<'_>| filter.matches(service);
+        let found = found.map(|found| NodeWithServiceMap::of(found, shows));
+        context.json(&request.params, &found)
     })
+    .await
 }
 
-/// `GET /v1/catalog/node/NAME`: a node with its services by id.
-pub(crate) fn node(context: &Context, request: Request, name: String) -> ResponseFuture<'_> {
-    services_of(
-        context,
-        request.params,
-        name,
-        |context, params, filter, found| {
-            let shows = |service: &NodeService<'_>| filter.matches(service);
-            let found = found.map(|found| NodeWithServiceMap::of(found, shows));
-            context.json(params, &found)
-        },
-    )
+/// A node with its services in a list.
+async fn node_services(context: &Context, request: &Request) -> Result<Response, Error> {
+    services_of(context, request, |filter, found| {
+        let shows = |service: &NodeService<'_>| filter.matches(service);
+        context.json(&request.params, &NodeWithServices::of(found, shows))
+    })
+    .await
 }
 
-/// `GET /v1/catalog/node-services/NAME`: a node with its services in a list.
-pub(crate) fn node_services(
+async fn services_of(
     context: &Context,
-    request: Request,
-    name: String,
-) -> ResponseFuture<'_> {
-    services_of(
-        context,
-        request.params,
-        name,
-        |context, params, filter, found| {
-            let shows = |service: &NodeService<'_>| filter.matches(service);
-            context.json(params, &NodeWithServices::of(found, shows))
-        },
-    )
+    request: &Request,
+    show: impl FnOnce(&ResultFilter, Option<&ServicesOfNode>) -> Response,
+) -> Result<Response, Error> {
+    let params = &request.params;
+    let filter = ResultFilter::from_params(params, &schema::NODE_SERVICE)?;
+    let node = request.name("Missing node name")?;
+    let query = with_central_config(params, queries::node_services(node));
+    render::list(context, params, &query, None, async |found| {
+        Ok(show(&filter, found.as_ref()))
+    })
+    .await
 }
 
-/// A function that renders the services of a node.
-type ShowServices = fn(&Context, &Params, &ResultFilter, Option<&ServicesOfNode>) -> Response;
-
-fn services_of(
-    context: &Context,
-    params: Params,
-    node: String,
-    show: ShowServices,
-) -> ResponseFuture<'_> {
-    let parsed = ResultFilter::from_params(&params, &schema::NODE_SERVICE).and_then(|filter| {
-        let node = named(node, "Missing node name")?;
-        let query = with_central_config(&params, Query::NodeServices { node });
-        Ok((query, (filter, show)))
-    });
-    read_and_render(context, params, parsed, None, show_services_of)
-}
-
-fn show_services_of(
-    context: &Context,
-    params: Params,
-    (filter, show): (ResultFilter, ShowServices),
-    answer: Answer,
-    headers: Headers,
-) -> ResponseFuture<'_> {
-    let shown = match answer {
-        Answer::NodeServices(found) => {
-            Ok(headers.add_to(show(context, &params, &filter, found.as_ref())))
-        }
-        _ => Err(unexpected()),
-    };
-    Box::pin(ready(shown))
-}
-
-/// `PUT /v1/catalog/register`: registers a node, a service and checks.
-pub(crate) async fn register(context: &Context, mut request: Request) -> Result<Response, Error> {
-    check_scope(context.settings(), &request.params)?;
+/// Registers a node, a service and checks.
+async fn register(context: &Context, request: &Request) -> Result<Response, Error> {
+    check_scope(&request.params)?;
     let body = request.json_body(context.settings()).await?;
     let body = json::decode_strict::<Registration>(&body, bodies::IGNORED_FIELDS)?;
     json::refuse_unknown(body.unknown_fields())?;
     let context = &named_in_body(context, &request.params, &body.datacenter);
     let command = Command::Register(Box::new(body.into_command(context.datacenter())?));
-    context.admit_command(&request, &command)?;
+    context.admit_command(request, &command)?;
     external_node::register(context, command).await?;
     Ok(context.json(&request.params, &true))
 }
 
-/// `PUT /v1/catalog/deregister`: removes a node, a service or a check.
-pub(crate) async fn deregister(context: &Context, mut request: Request) -> Result<Response, Error> {
-    check_scope(context.settings(), &request.params)?;
+/// Removes a node, a service or a check.
+async fn deregister(context: &Context, request: &Request) -> Result<Response, Error> {
+    check_scope(&request.params)?;
     let sent = request.json_body(context.settings()).await?;
     let body = json::decode_strict(&sent, bodies::IGNORED_IN_DEREGISTRATION)?;
     let Deregistration {
@@ -265,7 +249,7 @@ pub(crate) async fn deregister(context: &Context, mut request: Request) -> Resul
     };
 
     let command = Command::Deregister(what);
-    context.admit_command(&request, &command)?;
+    context.admit_command(request, &command)?;
     context.apply(command).await?;
     Ok(context.json(&request.params, &true))
 }
@@ -288,14 +272,9 @@ async fn require_whole_node(
         return refuse("Name");
     }
     if is_other(id) {
-        let query = Query::Node {
-            node: node.to_owned(),
-        };
-        let reply = context
-            .node()
-            .read_untyped(query, ReadOptions::default())
-            .await?;
-        if let Answer::Node(Some(known)) = reply.answer
+        let query = queries::node(node.to_owned());
+        let reply = context.node().read(query, ReadOptions::default()).await?;
+        if let Some(known) = reply.answer
             && known
                 .id
                 .is_none_or(|own| uuid::Uuid::parse_str(id) != Ok(own))
@@ -322,7 +301,7 @@ pub(crate) fn node_meta(params: &Params) -> BTreeMap<String, String> {
 }
 
 /// `?merge-central-config`: merges config entries into proxies and gateways.
-pub(crate) fn with_central_config(params: &Params, query: Query) -> Query {
+pub(crate) fn with_central_config<T>(params: &Params, query: TypedQuery<T>) -> TypedQuery<T> {
     if params.has("merge-central-config") {
         query.merged()
     } else {
@@ -338,13 +317,6 @@ pub(crate) fn tags(params: &Params) -> Vec<String> {
 
 pub(crate) fn has_meta(node: &Node, meta: &BTreeMap<String, String>) -> bool {
     meta.iter().all(|(k, v)| node.meta.get(k) == Some(v))
-}
-
-pub(crate) fn named(name: String, missing: &'static str) -> Result<String, Error> {
-    if name.is_empty() {
-        return Err(Error::bad_request(missing));
-    }
-    Ok(name)
 }
 
 /// The error for an answer of the wrong type, for example from a server of another version.

@@ -6,7 +6,9 @@ use serde::Serialize;
 
 use super::catalog::unexpected;
 use crate::Context;
-use crate::blocking::{check_scope, read};
+use crate::blocking::{check_scope, read_untyped};
+use crate::endpoint::Permission::CheckedByServer;
+use crate::endpoint::{Datacenter, Endpoint, Limit, Selection, endpoint};
 use crate::error::Error;
 use crate::json;
 use crate::request::Request;
@@ -20,6 +22,24 @@ use agent_state::entries::{self, ConfigEntry};
 use agent_state::filter::schema::Schema;
 use agent_state::{Answer, Command, ConfigEntryCommand, Outcome, Query};
 
+pub(crate) const ENDPOINTS: &[Endpoint] = &[
+    // The handler applies the limit, because the exemption depends on the kind, which is in the body.
+    endpoint!(PUT, "/v1/config", CheckedByServer, apply)
+        .params(&["cas"])
+        .refuses_empty_cas()
+        .datacenter(Datacenter::Primary)
+        .limit(Limit::UnlessBadNews),
+    endpoint!(GET, "/v1/config/", CheckedByServer, get)
+        .params(&["filter"])
+        .blocks_on(Selection::Always)
+        .limit(Limit::Unless(is_of_rate_limit)),
+    endpoint!(DELETE, "/v1/config/", CheckedByServer, delete)
+        .params(&["cas"])
+        .refuses_empty_cas()
+        .datacenter(Datacenter::Primary)
+        .limit(Limit::Unless(is_of_rate_limit)),
+];
+
 /// The filter schema. It allows any field, because each kind of entry has different fields.
 static ANY: Schema = Schema::Any;
 
@@ -27,16 +47,16 @@ static ANY: Schema = Schema::Any;
 const WARNINGS_MAX: usize = 8;
 const WARNING_CHARS_MAX: usize = 250;
 
-/// `PUT /v1/config`: writes a config entry.
-pub(crate) async fn apply(context: &Context, mut request: Request) -> Result<Response, Error> {
-    check_scope(context.settings(), &request.params)?;
+/// Writes a config entry.
+async fn apply(context: &Context, request: &Request) -> Result<Response, Error> {
+    check_scope(&request.params)?;
     let body = request.json_body(context.settings()).await?;
     let raw = json::value(&body).map_err(json::decoding_failed)?;
     let entry = entries::read(raw).map_err(|error| match error {
         entries::Error::Malformed(error) => json::decoding_failed(error),
         entries::Error::Invalid(error) => Error::internal(error.to_string()),
     })?;
-    context.admit_entry(&request, &entry.kind)?;
+    context.admit_entry(request, &entry.kind)?;
 
     let cas = match request.params.non_empty("cas") {
         Some(_) => request.params.number("cas")?,
@@ -85,24 +105,17 @@ fn warning(entry: &ConfigEntry) -> String {
     all.iter().map(printable).collect::<Vec<_>>().join("; ")
 }
 
-/// `/v1/config/KIND` and `/v1/config/KIND/NAME`: lists, reads or deletes config entries.
-pub(crate) async fn entries_of_kind(
-    context: &Context,
-    request: Request,
-    rest: String,
-) -> Result<Response, Error> {
-    let (kind, name) = match rest.split_once('/') {
-        Some((kind, name)) => (kind, Some(name)),
-        None => (rest.as_str(), None),
-    };
-    match (request.method.as_str(), name) {
-        ("DELETE", Some(name)) if !name.is_empty() => delete(context, &request, kind, name).await,
-        ("DELETE", _) => Err(Error::not_found(
-            "Must provide both a kind and name to delete",
-        )),
-        (_, Some(name)) => show(context, &request, kind, name).await,
-        (_, None) => list(context, &request, kind).await,
+/// Lists the config entries of `KIND`, or reads `KIND/NAME`.
+async fn get(context: &Context, request: &Request) -> Result<Response, Error> {
+    match request.rest().split_once('/') {
+        Some((kind, name)) => show(context, request, kind, name).await,
+        None => list(context, request, request.rest()).await,
     }
+}
+
+/// Requests for rate limit entries are never limited, because they can lift the limit.
+fn is_of_rate_limit(request: &Request) -> bool {
+    request.rest().starts_with(entries::rate_limit::KIND)
 }
 
 async fn show(
@@ -116,7 +129,7 @@ async fn show(
         kind: kind.to_owned(),
         name: name.to_owned(),
     };
-    let (answer, headers) = read(context, &request.params, query).await?;
+    let (answer, headers) = read_untyped(context, &request.params, query).await?;
     let Answer::Entries(found) = answer else {
         return Err(unexpected());
     };
@@ -135,7 +148,7 @@ async fn list(context: &Context, request: &Request, kind: &str) -> Result<Respon
     }
     let filter = ResultFilter::from_params(params, &ANY)?;
     let kind = kind.to_owned();
-    let (answer, headers) = read(context, params, Query::Entries { kind }).await?;
+    let (answer, headers) = read_untyped(context, params, Query::Entries { kind }).await?;
     let Answer::Entries(found) = answer else {
         return Err(unexpected());
     };
@@ -165,13 +178,15 @@ async fn views(
     Ok(views.collect())
 }
 
-async fn delete(
-    context: &Context,
-    request: &Request,
-    kind: &str,
-    name: &str,
-) -> Result<Response, Error> {
-    check_scope(context.settings(), &request.params)?;
+async fn delete(context: &Context, request: &Request) -> Result<Response, Error> {
+    let named = request.rest().split_once('/');
+    let Some((kind, name)) = named.filter(|(_, name)| !name.is_empty()) else {
+        return Err(Error::not_found(
+            "Must provide both a kind and name to delete",
+        ));
+    };
+
+    check_scope(&request.params)?;
     entries::check_kind(kind).map_err(|error| Error::bad_request(error.to_string()))?;
     let cas = match request.params.non_empty("cas") {
         Some(_) => request.params.number("cas")?,

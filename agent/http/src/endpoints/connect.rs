@@ -6,18 +6,60 @@ use hyper::StatusCode;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json};
 
-use super::catalog::{named, unexpected};
+use super::catalog::unexpected;
 use super::intentions::{bare, decide_at_agent};
-use crate::blocking::{Headers, check_scope, read, read_or_last_known, wait};
+use crate::blocking::{Headers, check_scope, read_or_last_known, read_untyped, wait};
+use crate::endpoint::Permission::{CheckedByHandler, CheckedByServer};
+use crate::endpoint::{Datacenter, Endpoint, OtherParams, endpoint};
 use crate::error::Error;
 use crate::request::{Params, Request};
 use crate::response::{Body, Response, Value, empty};
+use crate::server::parameters::CONSISTENCY;
 use crate::{Context, json};
 use agent_acl::{Access, Resource};
 use agent_ca::{self as ca, Leaf, Update, settings, spiffe};
 use agent_node::ReadOptions;
 use agent_state::{Answer, CaConfig, CaRoot, CaRoots, Query};
 use agent_types::go_bool;
+
+pub(crate) const ENDPOINTS: &[Endpoint] = &[
+    endpoint!(GET, "/v1/connect/ca/roots", CheckedByServer, roots)
+        .params(&["pem"])
+        .blocks(),
+    endpoint!(
+        GET,
+        "/v1/connect/ca/configuration",
+        CheckedByServer,
+        configuration
+    )
+    .blocks(),
+    endpoint!(
+        PUT,
+        "/v1/connect/ca/configuration",
+        CheckedByServer,
+        set_configuration
+    )
+    .params(&["cas"])
+    .refuses_empty_cas(),
+    endpoint!(
+        GET,
+        "/v1/agent/connect/ca/roots",
+        CheckedByServer,
+        agent_roots
+    )
+    .params(&["pem"])
+    .blocks(),
+    endpoint!(GET, "/v1/agent/connect/ca/leaf/", CheckedByHandler, leaf).blocks(),
+    endpoint!(
+        POST,
+        "/v1/agent/connect/authorize",
+        CheckedByHandler,
+        authorize
+    )
+    .params(&CONSISTENCY)
+    .other_params(OtherParams::Ignored)
+    .datacenter(Datacenter::RequestedByDc),
+];
 
 /// Refuses requests if the service mesh is disabled.
 fn check_enabled(context: &Context) -> Result<(), Error> {
@@ -98,14 +140,14 @@ pub(crate) fn time(unix_ms: u64) -> String {
     time.unwrap_or(jiff::Timestamp::MAX).to_string()
 }
 
-/// `GET /v1/connect/ca/roots`: the trusted CA roots; with `?pem=true` only their certificates.
-pub(crate) async fn roots(context: &Context, request: &Request) -> Result<Response, Error> {
+/// The trusted CA roots; with `?pem=true` only their certificates.
+async fn roots(context: &Context, request: &Request) -> Result<Response, Error> {
     let show = roots_format(context, &request.params)?;
-    show(read(context, &request.params, Query::CaRoots).await?)
+    show(read_untyped(context, &request.params, Query::CaRoots).await?)
 }
 
-/// `GET /v1/agent/connect/ca/roots`: like [`roots`], but returns the last known roots if there is no leader.
-pub(crate) async fn agent_roots(context: &Context, request: &Request) -> Result<Response, Error> {
+/// Like [`roots`], but returns the last known roots if there is no leader.
+async fn agent_roots(context: &Context, request: &Request) -> Result<Response, Error> {
     let show = roots_format(context, &request.params)?;
     show(read_or_last_known(context, &request.params, Query::CaRoots).await?)
 }
@@ -123,7 +165,7 @@ fn roots_format(
             return Err(Error::bad_request(text));
         }
     };
-    check_scope(context.settings(), params)?;
+    check_scope(params)?;
     check_enabled(context)?;
     Ok(move |(answer, headers): (Answer, Headers)| {
         let Answer::CaRoots(found) = answer else {
@@ -187,23 +229,23 @@ struct ConfigurationBody {
     force_without_cross_signing: bool,
 }
 
-/// `/v1/connect/ca/configuration`: reads or writes the configuration of the certificate authority.
-pub(crate) async fn configuration(
-    context: &Context,
-    mut request: Request,
-) -> Result<Response, Error> {
+/// The configuration of the CA.
+async fn configuration(context: &Context, request: &Request) -> Result<Response, Error> {
     let params = &request.params;
-    check_scope(context.settings(), params)?;
-    if request.method == "GET" {
-        check_enabled(context)?;
-        let (answer, headers) = read(context, params, Query::CaConfig).await?;
-        let Answer::CaConfig(row) = answer else {
-            return Err(unexpected());
-        };
-        let row = row.ok_or_else(|| Error::internal("CA has not finished initializing"))?;
-        return Ok(headers.add_to(context.json(params, &configured(&row))));
-    }
+    check_scope(params)?;
+    check_enabled(context)?;
+    let (answer, headers) = read_untyped(context, params, Query::CaConfig).await?;
+    let Answer::CaConfig(row) = answer else {
+        return Err(unexpected());
+    };
+    let row = row.ok_or_else(|| Error::internal("CA has not finished initializing"))?;
+    Ok(headers.add_to(context.json(params, &configured(&row))))
+}
 
+/// Changes the configuration of the CA, which can rotate its root.
+async fn set_configuration(context: &Context, request: &Request) -> Result<Response, Error> {
+    let params = &request.params;
+    check_scope(params)?;
     let cas = match params.non_empty("cas") {
         None => None,
         Some(_) => params.number("cas").map_err(|error| {
@@ -291,16 +333,12 @@ impl<'a> From<&'a Leaf> for LeafView<'a> {
     }
 }
 
-/// `GET /v1/agent/connect/ca/leaf/SERVICE`: a service's certificate and private key. `?index=` waits for a new one.
-pub(crate) async fn leaf(
-    context: &Context,
-    request: &Request,
-    service: String,
-) -> Result<Response, Error> {
+/// A service's certificate and private key. `?index=` waits for a new one.
+async fn leaf(context: &Context, request: &Request) -> Result<Response, Error> {
     let params = &request.params;
-    check_scope(context.settings(), params)?;
+    check_scope(params)?;
     check_enabled(context)?;
-    let service = named(service, "Missing service name")?;
+    let service = request.name("Missing service name")?;
 
     let (min_index, time) = wait(context.settings(), context.random(), params, false)?;
     let api = context.node();
@@ -341,9 +379,9 @@ struct AuthorizeResponse {
     reason: String,
 }
 
-/// `POST /v1/agent/connect/authorize`: whether the holder of a certificate may connect to a service of this agent.
-pub(crate) async fn authorize(context: &Context, mut request: Request) -> Result<Response, Error> {
-    check_scope(context.settings(), &request.params)?;
+/// Whether the holder of a certificate may connect to a service of this agent.
+async fn authorize(context: &Context, request: &Request) -> Result<Response, Error> {
+    check_scope(&request.params)?;
     let body = request.json_body(context.settings()).await?;
     let asked: AuthorizeRequest = json::decode_strict(&body, &["clientcertserial"])?;
     let refuse = |text: &'static str| Err(Error::bad_request(text));

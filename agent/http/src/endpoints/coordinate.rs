@@ -3,15 +3,28 @@
 use hyper::StatusCode;
 use serde::{Deserialize, Serialize};
 
-use super::catalog::{named, named_in_body, unexpected};
+use super::catalog::{named_in_body, unexpected};
 use crate::Context;
-use crate::blocking::{check_scope, read};
+use crate::blocking::{check_scope, read_untyped};
+use crate::endpoint::Permission::{CheckedByServer, Public};
+use crate::endpoint::{Datacenter, Endpoint, endpoint};
 use crate::error::Error;
 use crate::json;
 use crate::request::{Params, Request};
 use crate::response::{Response, empty};
 use agent_state::{Answer, NodeCoordinate, Query};
 use agent_types::coordinate::{Coordinate, DIMENSIONS};
+
+pub(crate) const ENDPOINTS: &[Endpoint] = &[
+    endpoint!(GET, "/v1/coordinate/datacenters", Public, datacenters).datacenter(Datacenter::Own),
+    endpoint!(GET, "/v1/coordinate/nodes", CheckedByServer, nodes)
+        .params(&["segment"])
+        .blocks(),
+    endpoint!(GET, "/v1/coordinate/node/", CheckedByServer, node)
+        .params(&["segment"])
+        .blocks(),
+    endpoint!(PUT, "/v1/coordinate/update", CheckedByServer, update),
+];
 
 /// A node's network coordinate in Consul's JSON.
 #[derive(Serialize)]
@@ -33,9 +46,9 @@ struct DatacenterView<'a> {
     coordinates: Vec<PlaceView<'a>>,
 }
 
-/// `GET /v1/coordinate/datacenters`: the coordinates of all servers by datacenter, nearest first.
-pub(crate) async fn datacenters(context: &Context, request: &Request) -> Result<Response, Error> {
-    check_scope(context.settings(), &request.params)?;
+/// The coordinates of all servers by datacenter, nearest first.
+async fn datacenters(context: &Context, request: &Request) -> Result<Response, Error> {
+    check_scope(&request.params)?;
     let found = context.node().datacenters().await?;
     let views: Vec<_> = found
         .iter()
@@ -56,23 +69,20 @@ pub(crate) async fn datacenters(context: &Context, request: &Request) -> Result<
     Ok(context.json(&request.params, &views))
 }
 
-/// `GET /v1/coordinate/nodes`: the coordinates of all nodes.
-pub(crate) async fn nodes(context: &Context, request: &Request) -> Result<Response, Error> {
-    let (answer, headers) = read(context, &request.params, Query::Coordinates).await?;
+/// The coordinates of all nodes.
+async fn nodes(context: &Context, request: &Request) -> Result<Response, Error> {
+    let (answer, headers) = read_untyped(context, &request.params, Query::Coordinates).await?;
     let Answer::Coordinates(rows) = answer else {
         return Err(unexpected());
     };
     Ok(headers.add_to(context.json(&request.params, &views(&request.params, &rows))))
 }
 
-/// `GET /v1/coordinate/node/NAME`: a list with one node's coordinate. 404 if it is unknown.
-pub(crate) async fn node(
-    context: &Context,
-    request: &Request,
-    name: String,
-) -> Result<Response, Error> {
-    let node = named(name, "Missing node name")?;
-    let (answer, headers) = read(context, &request.params, Query::NodeCoordinate { node }).await?;
+/// A list with one node's coordinate. 404 if it is unknown.
+async fn node(context: &Context, request: &Request) -> Result<Response, Error> {
+    let node = request.name("Missing node name")?;
+    let (answer, headers) =
+        read_untyped(context, &request.params, Query::NodeCoordinate { node }).await?;
     let Answer::Coordinates(rows) = answer else {
         return Err(unexpected());
     };
@@ -114,9 +124,9 @@ struct CoordBody {
     height: f64,
 }
 
-/// `PUT /v1/coordinate/update`: sets a node's coordinate.
-pub(crate) async fn update(context: &Context, mut request: Request) -> Result<Response, Error> {
-    check_scope(context.settings(), &request.params)?;
+/// Sets a node's coordinate.
+async fn update(context: &Context, request: &Request) -> Result<Response, Error> {
+    check_scope(&request.params)?;
     let body = request.json_body(context.settings()).await?;
     let body = json::decode_strict(&body, &["token"])?;
     let Update {

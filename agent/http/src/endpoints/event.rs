@@ -5,14 +5,28 @@ use base64::engine::general_purpose::STANDARD;
 use serde::Serialize;
 use uuid::Uuid;
 
-use super::catalog::named;
 use crate::Context;
 use crate::blocking::{check_scope, mark_filtered, wait};
+use crate::endpoint::Permission::CheckedByHandler;
+use crate::endpoint::{Datacenter, Endpoint, OtherParams, RemoteCheck, endpoint};
 use crate::error::Error;
 use crate::request::{Params, Request};
 use crate::response::{Response, Value};
 use agent_gossip::UserEvent;
 use agent_node::recent_events as events;
+
+pub(crate) const ENDPOINTS: &[Endpoint] = &[
+    // The permission depends on the event's name, and lists are filtered.
+    endpoint!(PUT, "/v1/event/fire/", CheckedByHandler, fire)
+        .params(&["node", "service", "tag"])
+        // Java clients repeat the name of the event.
+        .other_params(OtherParams::RefusedExcept(&["name"]))
+        .remote_check(RemoteCheck::ByServer),
+    endpoint!(GET, "/v1/event/list", CheckedByHandler, list)
+        .params(&["name"])
+        .blocks()
+        .datacenter(Datacenter::Own),
+];
 
 /// An event in Consul's JSON.
 #[derive(Serialize)]
@@ -45,14 +59,10 @@ impl<'a> EventView<'a> {
     }
 }
 
-/// `PUT /v1/event/fire/NAME`: broadcasts a user event.
-pub(crate) async fn fire(
-    context: &Context,
-    mut request: Request,
-    name: String,
-) -> Result<Response, Error> {
-    check_scope(context.settings(), &request.params)?;
-    let name = named(name, "Missing name")?;
+/// Broadcasts a user event.
+async fn fire(context: &Context, request: &Request) -> Result<Response, Error> {
+    check_scope(&request.params)?;
+    let name = request.name("Missing name")?;
     // A smaller payload may still exceed the limit together with the name and filters, which is checked below.
     let payload = request.body(events::SIZE_MAX, None).await?;
     let text = |name| request.params.get(name).unwrap_or_default().to_owned();
@@ -70,10 +80,10 @@ pub(crate) async fn fire(
     Ok(context.json(&request.params, &EventView::of(&event)))
 }
 
-/// `GET /v1/event/list`: the recent events that this agent received, oldest first. `?index=` waits for a new event.
-pub(crate) async fn list(context: &Context, request: &Request) -> Result<Response, Error> {
+/// The recent events that this agent received, oldest first. `?index=` waits for a new event.
+async fn list(context: &Context, request: &Request) -> Result<Response, Error> {
     let params = &request.params;
-    check_scope(context.settings(), params)?;
+    check_scope(params)?;
     let (index, wait) = wait(context.settings(), context.random(), params, false)?;
     let mut changes = context.node().events().watch();
     let timeout = tokio::time::sleep(wait);

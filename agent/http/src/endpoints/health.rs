@@ -1,166 +1,170 @@
 //! `/v1/health/`
 
-use super::catalog::{
-    count_query, has_meta, named, node_meta, tags, unexpected, with_central_config,
-};
+use std::sync::Arc;
+
+use super::catalog::{count_query, has_meta, node_meta, tags, with_central_config};
 use crate::Context;
-use crate::blocking::Headers;
+use crate::endpoint::Permission::CheckedByServer;
+use crate::endpoint::{Endpoint, Selection, Subject, endpoint};
 use crate::error::Error;
 use crate::near_sort::NearSort;
-use crate::render::{Shape, read_and_render};
+use crate::render::{self, Shape};
 use crate::request::{Params, Request};
+use crate::response::Response;
 use crate::result_filter::ResultFilter;
-use crate::server::ResponseFuture;
 use agent_state::filter::schema;
+use agent_state::queries::{self, TypedQuery};
 use agent_state::views::{CheckView, HealthView};
-use agent_state::{Answer, Query};
+use agent_state::{Check, ServiceHealth};
 
-/// `GET /v1/health/node/NAME`: the checks of a node.
-pub(crate) fn node(context: &Context, request: Request, name: String) -> ResponseFuture<'_> {
-    let query = named(name, "Missing node name").map(|node| Query::NodeChecks { node });
-    list(context, request.params, query)
+pub(crate) const ENDPOINTS: &[Endpoint] = &[
+    endpoint!(GET, "/v1/health/service/", CheckedByServer, service)
+        .params(&[
+            "passing",
+            "tag",
+            "filter",
+            "near",
+            "node-meta",
+            "merge-central-config",
+            "peer",
+        ])
+        .blocks_on(Selection::ByFilterOrToken)
+        .subject(Subject::Service),
+    endpoint!(GET, "/v1/health/connect/", CheckedByServer, connect)
+        .params(&[
+            "passing",
+            "tag",
+            "filter",
+            "near",
+            "node-meta",
+            "merge-central-config",
+            "peer",
+        ])
+        .blocks_on(Selection::ByFilterOrToken)
+        .subject(Subject::Service),
+    endpoint!(GET, "/v1/health/ingress/", CheckedByServer, ingress)
+        .params(&[
+            "passing",
+            "tag",
+            "filter",
+            "near",
+            "node-meta",
+            "merge-central-config",
+            "peer",
+        ])
+        .blocks_on(Selection::ByFilterOrToken)
+        .subject(Subject::Service),
+    endpoint!(GET, "/v1/health/node/", CheckedByServer, node)
+        .params(&["filter", "near"])
+        .blocks_on(Selection::ByFilterOrToken),
+    endpoint!(GET, "/v1/health/checks/", CheckedByServer, service_checks)
+        .params(&["filter", "near", "node-meta"])
+        .blocks_on(Selection::ByFilterOrToken)
+        .subject(Subject::Service),
+    endpoint!(GET, "/v1/health/state/", CheckedByServer, state)
+        .params(&["filter", "near", "node-meta"])
+        .blocks_on(Selection::ByFilterOrToken),
+];
+
+/// The instances of a service, with their checks.
+async fn service(context: &Context, request: &Request) -> Result<Response, Error> {
+    count_query(context, "health.service", request);
+    instances(context, request, queries::service_health).await
 }
 
-/// `GET /v1/health/checks/SERVICE`: the checks of a service.
-pub(crate) fn service_checks(
+/// The proxies and native instances of a service in the mesh, with their checks.
+async fn connect(context: &Context, request: &Request) -> Result<Response, Error> {
+    count_query(context, "health.connect", request);
+    instances(context, request, queries::mesh_health).await
+}
+
+/// The ingress gateways that expose a service, with their checks.
+async fn ingress(context: &Context, request: &Request) -> Result<Response, Error> {
+    count_query(context, "health.ingress", request);
+    instances(context, request, queries::ingress_health).await
+}
+
+async fn instances(
     context: &Context,
-    request: Request,
-    name: String,
-) -> ResponseFuture<'_> {
-    let meta = node_meta(&request.params);
-    let query = named(name, "Missing service name").map(|service| {
-        if meta.is_empty() {
-            Query::ServiceChecks { service }
-        } else {
-            Query::ChecksWithMeta {
-                service: Some(service),
-                state: "any".to_owned(),
-                meta,
+    request: &Request,
+    query: fn(String, Vec<String>, bool) -> TypedQuery<Vec<ServiceHealth>>,
+) -> Result<Response, Error> {
+    let params = &request.params;
+    let service = request.name("Missing service name")?;
+    let filter = ResultFilter::from_params(params, &schema::SERVICE_HEALTH)?;
+    let query = with_central_config(
+        params,
+        query(service, tags(params), params.switch("passing")?),
+    );
+
+    render::list(
+        context,
+        params,
+        &query,
+        Some(Shape::Health),
+        async |mut found| {
+            // There is no peering, so no cluster exports instances to this one.
+            if params.non_empty("peer").is_some() {
+                found.clear();
             }
-        }
-    });
-    list(context, request.params, query)
-}
-
-/// `GET /v1/health/state/STATE`: the checks in a state.
-pub(crate) fn state(context: &Context, request: Request, name: String) -> ResponseFuture<'_> {
-    let meta = node_meta(&request.params);
-    let query = named(name, "Missing check state").map(|state| {
-        if meta.is_empty() {
-            Query::StateChecks { state }
-        } else {
-            Query::ChecksWithMeta {
-                service: None,
-                state,
-                meta,
+            let near = NearSort::from_params(context, params).await?;
+            near.sort(&mut found, |entry| &entry.node.node);
+            let meta = node_meta(params);
+            if !meta.is_empty() {
+                found.retain(|entry| has_meta(&entry.node, &meta));
             }
-        }
-    });
-    list(context, request.params, query)
+            Ok(context.catalog_list(params, filter, found, |entry, out| {
+                out.push(&HealthView::of(entry))
+            }))
+        },
+    )
+    .await
 }
 
-fn list(context: &Context, params: Params, query: Result<Query, Error>) -> ResponseFuture<'_> {
-    let parsed =
-        query.and_then(|query| Ok((query, ResultFilter::from_params(&params, &schema::CHECK)?)));
-    read_and_render(context, params, parsed, Some(Shape::Checks), show_checks)
+/// The checks of a node.
+async fn node(context: &Context, request: &Request) -> Result<Response, Error> {
+    let query = queries::node_checks(request.name("Missing node name")?);
+    checks(context, &request.params, &query).await
 }
 
-fn show_checks(
+/// The checks of a service.
+async fn service_checks(context: &Context, request: &Request) -> Result<Response, Error> {
+    let service = request.name("Missing service name")?;
+    let query = match node_meta(&request.params) {
+        meta if meta.is_empty() => queries::service_checks(service),
+        meta => queries::checks_with_meta(Some(service), "any".to_owned(), meta),
+    };
+    checks(context, &request.params, &query).await
+}
+
+/// The checks in a state.
+async fn state(context: &Context, request: &Request) -> Result<Response, Error> {
+    let state = request.name("Missing check state")?;
+    let query = match node_meta(&request.params) {
+        meta if meta.is_empty() => queries::state_checks(state),
+        meta => queries::checks_with_meta(None, state, meta),
+    };
+    checks(context, &request.params, &query).await
+}
+
+async fn checks(
     context: &Context,
-    params: Params,
-    filter: ResultFilter,
-    answer: Answer,
-    headers: Headers,
-) -> ResponseFuture<'_> {
-    Box::pin(async move {
-        let Answer::Checks(mut found) = answer else {
-            return Err(unexpected());
-        };
-        let near = NearSort::from_params(context, &params).await?;
-        near.sort(&mut found, |check| &check.node);
-        Ok(
-            headers.add_to(context.catalog_list(&params, filter, found, |check, out| {
+    params: &Params,
+    query: &TypedQuery<Vec<Arc<Check>>>,
+) -> Result<Response, Error> {
+    let filter = ResultFilter::from_params(params, &schema::CHECK)?;
+    render::list(
+        context,
+        params,
+        query,
+        Some(Shape::Checks),
+        async |mut found| {
+            let near = NearSort::from_params(context, params).await?;
+            near.sort(&mut found, |check| &check.node);
+            Ok(context.catalog_list(params, filter, found, |check, out| {
                 out.push(&CheckView::of(check))
-            })),
-        )
-    })
-}
-
-/// `GET /v1/health/service/NAME`: the instances of a service with their checks.
-pub(crate) fn service(context: &Context, request: Request, name: String) -> ResponseFuture<'_> {
-    count_query(context, "health.service", &request.params, &name);
-    instances(context, request, name, |service, tags, passing| {
-        Query::ServiceHealth {
-            service,
-            tags,
-            passing,
-        }
-    })
-}
-
-/// `GET /v1/health/connect/NAME`: the proxies and native instances of a service in the mesh, with their checks.
-pub(crate) fn connect(context: &Context, request: Request, name: String) -> ResponseFuture<'_> {
-    count_query(context, "health.connect", &request.params, &name);
-    instances(context, request, name, |service, tags, passing| {
-        Query::MeshHealth {
-            service,
-            tags,
-            passing,
-        }
-    })
-}
-
-/// `GET /v1/health/ingress/NAME`: the ingress gateways that expose a service, with their checks.
-pub(crate) fn ingress(context: &Context, request: Request, name: String) -> ResponseFuture<'_> {
-    count_query(context, "health.ingress", &request.params, &name);
-    instances(context, request, name, |service, tags, passing| {
-        Query::IngressHealth {
-            service,
-            tags,
-            passing,
-        }
-    })
-}
-
-fn instances(
-    context: &Context,
-    request: Request,
-    name: String,
-    query: impl FnOnce(String, Vec<String>, bool) -> Query,
-) -> ResponseFuture<'_> {
-    let params = request.params;
-    let parsed = named(name, "Missing service name").and_then(|service| {
-        let filter = ResultFilter::from_params(&params, &schema::SERVICE_HEALTH)?;
-        let query = query(service, tags(&params), params.switch("passing")?);
-        Ok((with_central_config(&params, query), filter))
-    });
-    read_and_render(context, params, parsed, Some(Shape::Health), show_instances)
-}
-
-fn show_instances(
-    context: &Context,
-    params: Params,
-    filter: ResultFilter,
-    answer: Answer,
-    headers: Headers,
-) -> ResponseFuture<'_> {
-    Box::pin(async move {
-        let Answer::ServiceHealth(mut found) = answer else {
-            return Err(unexpected());
-        };
-        // There is no peering, so no cluster exports instances to this one.
-        if params.non_empty("peer").is_some() {
-            found.clear();
-        }
-        let near = NearSort::from_params(context, &params).await?;
-        near.sort(&mut found, |entry| &entry.node.node);
-        let meta = node_meta(&params);
-        if !meta.is_empty() {
-            found.retain(|entry| has_meta(&entry.node, &meta));
-        }
-        let response = context.catalog_list(&params, filter, found, |entry, out| {
-            out.push(&HealthView::of(entry))
-        });
-        Ok(headers.add_to(response))
-    })
+            }))
+        },
+    )
+    .await
 }

@@ -5,66 +5,118 @@ use serde_json::{Value, json};
 
 use super::catalog::unexpected;
 use crate::Context;
-use crate::blocking::{check_scope, read};
+use crate::blocking::{check_scope, read_untyped};
+use crate::endpoint::Permission::CheckedByServer;
+use crate::endpoint::{Endpoint, endpoint};
 use crate::error::Error;
 use crate::key_slashes::{self, Action, Extent};
 use crate::request::{Params, Request};
 use crate::response::Response;
 use crate::server::restrictions::check_path;
+use agent_state::RevisedTable::{Entries, Keys};
 use agent_state::{
     Answer, Command, Difference, Outcome, Query, RevisedTable, RevisionAnswer, RevisionCommand,
     RevisionQuery, RowVersion, Scope, Undo, UndoTarget, entries,
 };
 
+pub(crate) const ENDPOINTS: &[Endpoint] = &[
+    endpoint!(GET, "/v1/history/kv/", CheckedByServer, history, Keys)
+        .params(&["recurse", "deleted", "exact"])
+        .blocks(),
+    endpoint!(DELETE, "/v1/history/kv/", CheckedByServer, purge, Keys)
+        .params(&["recurse", "deleted", "exact"]),
+    endpoint!(
+        GET,
+        "/v1/history/config/",
+        CheckedByServer,
+        history,
+        Entries
+    )
+    .params(&["recurse", "deleted", "exact"])
+    .blocks(),
+    endpoint!(
+        DELETE,
+        "/v1/history/config/",
+        CheckedByServer,
+        purge,
+        Entries
+    )
+    .params(&["recurse", "deleted", "exact"]),
+    endpoint!(GET, "/v1/undo/kv/", CheckedByServer, plan_undo, Keys)
+        .params(&["recurse", "to", "time", "read-at", "count", "exact"])
+        .blocks(),
+    endpoint!(PUT, "/v1/undo/kv/", CheckedByServer, undo, Keys)
+        .params(&["recurse", "to", "time", "read-at", "count", "exact"]),
+    endpoint!(GET, "/v1/undo/config/", CheckedByServer, plan_undo, Entries)
+        .params(&["recurse", "to", "time", "read-at", "count", "exact"])
+        .blocks(),
+];
+
 const OFF: &str = "the history is off: set history { enabled = true } on the servers. Recording starts when all servers run 0.4.0 or later. To restore keys from a snapshot instead, run 'agent snapshot restore -prefix'";
 
-/// `/v1/history/TABLE/NAME`: lists changes or deleted keys, or purges the history.
-pub(crate) async fn history(
+/// Lists changes, or deleted names.
+async fn history(
     context: &Context,
-    request: Request,
+    request: &Request,
     table: RevisedTable,
-    name: String,
 ) -> Result<Response, Error> {
     let params = &request.params;
-    let scope = scope(context, &request, table, name).await?;
-    match request.method.as_str() {
-        "DELETE" if params.is_set("deleted") => Err(Error::bad_request(
-            "A purge cannot be limited by ?deleted: purge each key, or all keys with ?recurse",
-        )),
-        "DELETE" => {
-            change(
-                context,
-                params,
-                &scope,
-                RevisionCommand::Purge(scope.clone()),
-            )
-            .await
-        }
-        _ if params.is_set("deleted") => {
-            query(context, params, RevisionQuery::Deleted(scope)).await
-        }
-        _ => query(context, params, RevisionQuery::Edits(scope)).await,
+    let scope = scope(context, request, table).await?;
+    if params.is_set("deleted") {
+        query(context, params, RevisionQuery::Deleted(scope)).await
+    } else {
+        query(context, params, RevisionQuery::Edits(scope)).await
     }
 }
 
-/// `/v1/undo/TABLE/NAME`: previews or performs an undo.
-pub(crate) async fn undo(
+/// Deletes earlier values.
+async fn purge(
     context: &Context,
-    request: Request,
+    request: &Request,
     table: RevisedTable,
-    name: String,
 ) -> Result<Response, Error> {
     let params = &request.params;
-    let scope = scope(context, &request, table, name).await?;
-    params.exclusive(&["to", "time"])?;
-    if request.method == "GET" {
-        let to = match (params.number("to")?, params.get("time")) {
-            (Some(index), _) => UndoTarget::Index(index),
-            (None, Some(text)) => UndoTarget::Time(unix_ms(text)?),
-            (None, None) => UndoTarget::Previous,
-        };
-        return query(context, params, RevisionQuery::Undo(scope, to)).await;
+    let scope = scope(context, request, table).await?;
+    if params.is_set("deleted") {
+        return Err(Error::bad_request(
+            "A purge cannot be limited by ?deleted: purge each key, or all keys with ?recurse",
+        ));
     }
+    change(
+        context,
+        params,
+        &scope,
+        RevisionCommand::Purge(scope.clone()),
+    )
+    .await
+}
+
+/// Shows what an undo would change.
+async fn plan_undo(
+    context: &Context,
+    request: &Request,
+    table: RevisedTable,
+) -> Result<Response, Error> {
+    let params = &request.params;
+    let scope = scope(context, request, table).await?;
+    params.exclusive(&["to", "time"])?;
+    let to = match (params.number("to")?, params.get("time")) {
+        (Some(index), _) => UndoTarget::Index(index),
+        (None, Some(text)) => UndoTarget::Time(unix_ms(text)?),
+        (None, None) => UndoTarget::Previous,
+    };
+    query(context, params, RevisionQuery::Undo(scope, to)).await
+}
+
+/// Performs the undo that [`plan_undo`] has shown.
+async fn undo(
+    context: &Context,
+    request: &Request,
+    table: RevisedTable,
+) -> Result<Response, Error> {
+    let params = &request.params;
+    let scope = scope(context, request, table).await?;
+    params.exclusive(&["to", "time"])?;
     let required = |name: &str| {
         let text = "Missing ?to, ?read-at or ?count: send a GET request first, and pass the fields Index, ReadAt and Count of its response";
         params.number(name)?.ok_or(Error::bad_request(text))
@@ -78,14 +130,10 @@ pub(crate) async fn undo(
     change(context, params, &scope, RevisionCommand::Undo(undo)).await
 }
 
-async fn scope(
-    context: &Context,
-    request: &Request,
-    table: RevisedTable,
-    name: String,
-) -> Result<Scope, Error> {
+async fn scope(context: &Context, request: &Request, table: RevisedTable) -> Result<Scope, Error> {
+    let name = request.rest().to_owned();
     let params = &request.params;
-    check_scope(context.settings(), params)?;
+    check_scope(params)?;
     let is_prefix = params.is_set("recurse") || params.is_set("deleted");
     let (path, name) = match table {
         RevisedTable::Keys => {
@@ -139,7 +187,8 @@ async fn query(
     params: &Params,
     query: RevisionQuery,
 ) -> Result<Response, Error> {
-    let (answer, headers) = read(context, params, Query::Revisions(Box::new(query))).await?;
+    let (answer, headers) =
+        read_untyped(context, params, Query::Revisions(Box::new(query))).await?;
     let Answer::Revisions(answer) = answer else {
         return Err(unexpected());
     };

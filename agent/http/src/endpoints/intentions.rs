@@ -8,13 +8,14 @@ use hyper::StatusCode;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use tokio::time::sleep;
-use uuid::Uuid;
 
 use super::catalog::unexpected;
 use super::config::change;
 use super::session::parse_id;
 use crate::Context;
-use crate::blocking::{Headers, check_scope, read, read_or_last_known};
+use crate::blocking::{Headers, check_scope, read_or_last_known, read_untyped};
+use crate::endpoint::Permission::{CheckedByHandler, CheckedByServer};
+use crate::endpoint::{Datacenter, Endpoint, Selection, endpoint};
 use crate::error::{Error, wrong_method};
 use crate::json;
 use crate::request::{Params, Request};
@@ -28,6 +29,23 @@ use agent_state::entries::{self};
 use agent_state::filter::schema::Schema;
 use agent_state::name::is_same_name;
 use agent_state::{Answer, ConfigEntry, ConfigEntryCommand, GraphAnswer, GraphQuery, Query};
+
+pub(crate) const ENDPOINTS: &[Endpoint] = &[
+    endpoint!(GET, "/v1/connect/intentions", CheckedByServer, all)
+        .params(&["filter"])
+        .blocks_on(Selection::Always),
+    endpoint!(POST, "/v1/connect/intentions", CheckedByHandler, create)
+        .datacenter(Datacenter::Primary),
+    endpoint!(GET, "/v1/connect/intentions/", CheckedByServer, get)
+        .params(&["source", "destination", "source-type", "by", "name"])
+        .blocks_on(Selection::Always),
+    endpoint!(PUT, "/v1/connect/intentions/", CheckedByHandler, update)
+        .params(&["source", "destination"])
+        .datacenter(Datacenter::Primary),
+    endpoint!(DELETE, "/v1/connect/intentions/", CheckedByHandler, delete)
+        .params(&["source", "destination"])
+        .datacenter(Datacenter::Primary),
+];
 
 /// Maximum number of attempts when the config entry is modified concurrently.
 const TRIES: u32 = 24;
@@ -46,15 +64,17 @@ const IGNORED_FIELDS: &[&str] = &[
 
 static ANY: Schema = Schema::Any;
 
-/// `/v1/connect/intentions`: lists all intentions, or creates one with an id.
-pub(crate) async fn all(context: &Context, mut request: Request) -> Result<Response, Error> {
-    if request.method != "POST" {
-        let filter = ResultFilter::from_params(&request.params, &ANY)?;
-        let (found, headers) = list(context, &request.params).await?;
-        let shown = filter.apply(found.iter().map(Intention::show));
-        return Ok(headers.add_to(context.json(&request.params, &shown)));
-    }
-    let wanted = decode(context, &mut request).await?;
+/// All intentions, by precedence.
+async fn all(context: &Context, request: &Request) -> Result<Response, Error> {
+    let filter = ResultFilter::from_params(&request.params, &ANY)?;
+    let (found, headers) = list(context, &request.params).await?;
+    let shown = filter.apply(found.iter().map(Intention::show));
+    Ok(headers.add_to(context.json(&request.params, &shown)))
+}
+
+/// Creates an intention with an ID.
+async fn create(context: &Context, request: &Request) -> Result<Response, Error> {
+    let wanted = decode(context, request).await?;
     if !wanted.id.is_empty() {
         return Err(Error::internal(
             "ID must be empty when creating a new intention",
@@ -74,71 +94,90 @@ struct Created<'a> {
     id: &'a str,
 }
 
-/// `/v1/connect/intentions/`: `match`, `check`, `exact`, or an intention by id.
-pub(crate) async fn one(
-    context: &Context,
-    request: Request,
-    rest: String,
-) -> Result<Response, Error> {
-    let method = request.method.as_str();
-    match (rest.as_str(), method) {
-        ("match", "GET") => matching(context, &request).await,
-        ("check", "GET") => check(context, &request).await,
-        ("match" | "check", method) => Ok(wrong_method(method, &["GET"])),
-        ("exact", "GET") => show_exact(context, &request).await,
-        ("exact", "PUT") => put_exact(context, request).await,
-        ("exact", _) => delete_exact(context, &request).await,
-        _ => {
-            let id = parse_id(&rest).ok_or_else(|| {
-                Error::bad_request(format!("Invalid intention id {rest:?}: not a UUID"))
-            })?;
-            by_id(context, request, id).await
-        }
+/// Reads an intention by its ID or its names, or the intentions that match a service or a connection.
+async fn get(context: &Context, request: &Request) -> Result<Response, Error> {
+    match request.rest() {
+        "match" => matching(context, request).await,
+        "check" => check(context, request).await,
+        "exact" => show_exact(context, request).await,
+        _ => show_by_id(context, request).await,
     }
 }
 
-async fn by_id(context: &Context, mut request: Request, id: Uuid) -> Result<Response, Error> {
-    let id = id.to_string();
-    if request.method == "GET" {
-        let (found, headers) = list(context, &request.params).await?;
-        let found = found
-            .iter()
-            .find(|intention| intention.id() == id)
-            .ok_or_else(unknown)?;
-        return Ok(headers.add_to(context.json(&request.params, &found.show())));
+/// Writes an intention by its ID or its names.
+async fn update(context: &Context, request: &Request) -> Result<Response, Error> {
+    match request.rest() {
+        "match" | "check" => Ok(wrong_method("PUT", &["GET"])),
+        "exact" => put_exact(context, request).await,
+        _ => put_by_id(context, request).await,
     }
+}
 
-    check_scope(context.settings(), &request.params)?;
-    let found = entries_now(context).await?;
-    let known = intentions::all(&found)
-        .into_iter()
-        .find(|intention| intention.id() == id);
-    if request.method == "PUT" {
-        let known = known.ok_or_else(unknown)?;
-        let wanted = decode(context, &mut request).await?;
-        if !is_same_name(&known.destination, &wanted.destination) {
-            return Err(Error::internal(
-                "Cannot modify Destination partition/namespace/name for an intention once it exists.",
-            ));
-        }
-        put(
-            context,
-            &IntentionRequest {
-                id: id.clone(),
-                ..wanted
-            },
-            false,
-        )
-        .await?;
-        return Ok(context.json(&request.params, &Created { id: &id }));
+/// Deletes an intention by its ID or its names.
+async fn delete(context: &Context, request: &Request) -> Result<Response, Error> {
+    match request.rest() {
+        "match" | "check" => Ok(wrong_method("DELETE", &["GET"])),
+        "exact" => delete_exact(context, request).await,
+        _ => delete_by_id(context, request).await,
     }
+}
 
-    let known = known.ok_or_else(unknown)?;
-    remove(context, &known.destination, |source| {
+async fn show_by_id(context: &Context, request: &Request) -> Result<Response, Error> {
+    let id = id_in_path(request)?;
+    let (found, headers) = list(context, &request.params).await?;
+    let found = found
+        .iter()
+        .find(|intention| intention.id() == id)
+        .ok_or_else(unknown)?;
+    Ok(headers.add_to(context.json(&request.params, &found.show())))
+}
+
+async fn put_by_id(context: &Context, request: &Request) -> Result<Response, Error> {
+    let id = id_in_path(request)?;
+    let destination = destination_of(context, request, &id).await?;
+    let wanted = decode(context, request).await?;
+    if !is_same_name(&destination, &wanted.destination) {
+        return Err(Error::internal(
+            "Cannot modify Destination partition/namespace/name for an intention once it exists.",
+        ));
+    }
+    put(
+        context,
+        &IntentionRequest {
+            id: id.clone(),
+            ..wanted
+        },
+        false,
+    )
+    .await?;
+    Ok(context.json(&request.params, &Created { id: &id }))
+}
+
+async fn delete_by_id(context: &Context, request: &Request) -> Result<Response, Error> {
+    let id = id_in_path(request)?;
+    let destination = destination_of(context, request, &id).await?;
+    remove(context, &destination, |source| {
         source["LegacyID"] == id.as_str()
     })
     .await?;
     Ok(context.json(&request.params, &true))
+}
+
+fn id_in_path(request: &Request) -> Result<String, Error> {
+    let text = request.rest();
+    let id = parse_id(text)
+        .ok_or_else(|| Error::bad_request(format!("Invalid intention id {text:?}: not a UUID")))?;
+    Ok(id.to_string())
+}
+
+/// The destination of the stored intention that a request changes.
+async fn destination_of(context: &Context, request: &Request, id: &str) -> Result<String, Error> {
+    check_scope(&request.params)?;
+    let entries = entries_now(context).await?;
+    let known = intentions::all(&entries)
+        .into_iter()
+        .find(|intention| intention.id() == id);
+    Ok(known.ok_or_else(unknown)?.destination.to_string())
 }
 
 fn unknown() -> Error {
@@ -167,11 +206,11 @@ async fn show_exact(context: &Context, request: &Request) -> Result<Response, Er
     Ok(headers.add_to(context.json(&request.params, &found.show())))
 }
 
-async fn put_exact(context: &Context, mut request: Request) -> Result<Response, Error> {
+async fn put_exact(context: &Context, request: &Request) -> Result<Response, Error> {
     let (source, destination) = ends(&request.params)?;
     let source = source.to_owned();
     let destination = destination.to_owned();
-    let body = decode(context, &mut request).await?;
+    let body = decode(context, request).await?;
 
     let mut meta = Map::new();
     if !body.meta.is_empty() {
@@ -205,7 +244,7 @@ async fn put_exact(context: &Context, mut request: Request) -> Result<Response, 
 }
 
 async fn delete_exact(context: &Context, request: &Request) -> Result<Response, Error> {
-    check_scope(context.settings(), &request.params)?;
+    check_scope(&request.params)?;
     let (source, destination) = ends(&request.params)?;
     remove(context, destination, |candidate| {
         intentions::is_source(candidate, source)
@@ -286,7 +325,7 @@ async fn decide(
         source: source.to_owned(),
         destination: destination.to_owned(),
     });
-    match read(context, params, query).await? {
+    match read_untyped(context, params, query).await? {
         (Answer::Graph(GraphAnswer::Connection(decision)), headers) => Ok((decision, headers)),
         _ => Err(unexpected()),
     }
@@ -354,7 +393,7 @@ async fn read_intentions(
     params: &Params,
     query: Query,
 ) -> Result<(Vec<Intention>, Headers), Error> {
-    match read(context, params, query).await? {
+    match read_untyped(context, params, query).await? {
         (Answer::Entries(entries), headers) => Ok((intentions::all(&entries), headers)),
         _ => Err(unexpected()),
     }
@@ -496,8 +535,8 @@ struct Body {
     meta: Map<String, Value>,
 }
 
-async fn decode(context: &Context, request: &mut Request) -> Result<IntentionRequest, Error> {
-    check_scope(context.settings(), &request.params)?;
+async fn decode(context: &Context, request: &Request) -> Result<IntentionRequest, Error> {
+    check_scope(&request.params)?;
     let body = request.json_body(context.settings()).await?;
     let body: Body = json::decode_strict(&body, IGNORED_FIELDS)?;
     for namespace in [&body.sourcens, &body.destinationns] {

@@ -5,12 +5,50 @@ use std::collections::BTreeMap;
 use hyper::StatusCode;
 use serde::{Deserialize, Serialize};
 
+use crate::endpoint::Permission::Agent;
+use crate::endpoint::{Datacenter, Endpoint, endpoint};
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::{Response, Value, empty};
 use crate::{Context, json};
+use agent_acl::{Access, Resource};
 use agent_gossip::{KeyText, KeyringOp};
 use agent_node::PoolKeys;
+
+pub(crate) const ENDPOINTS: &[Endpoint] = &[
+    endpoint!(
+        GET,
+        "/v1/operator/keyring",
+        Agent(Resource::Keyring, Access::Read),
+        list
+    )
+    .params(&["local-only"])
+    .datacenter(Datacenter::RequestedByDc),
+    endpoint!(
+        POST,
+        "/v1/operator/keyring",
+        Agent(Resource::Keyring, Access::Write),
+        install
+    )
+    .params(&["local-only"])
+    .datacenter(Datacenter::RequestedByDc),
+    endpoint!(
+        PUT,
+        "/v1/operator/keyring",
+        Agent(Resource::Keyring, Access::Write),
+        make_primary
+    )
+    .params(&["local-only"])
+    .datacenter(Datacenter::RequestedByDc),
+    endpoint!(
+        DELETE,
+        "/v1/operator/keyring",
+        Agent(Resource::Keyring, Access::Write),
+        remove
+    )
+    .params(&["local-only"])
+    .datacenter(Datacenter::RequestedByDc),
+];
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
@@ -24,54 +62,12 @@ struct View<'a> {
     num_nodes: usize,
 }
 
-/// Lists, installs, uses or removes keys.
-pub(crate) async fn handle(context: &Context, mut request: Request) -> Result<Response, Error> {
-    #[derive(Deserialize, Default)]
-    #[serde(default)]
-    struct Body {
-        key: String,
-    }
-
-    check(&request)?;
+/// Lists the keys of each gossip pool.
+async fn list(context: &Context, request: &Request) -> Result<Response, Error> {
+    check(request)?;
     let own_only = request.params.switch("local-only")?;
-    if own_only && request.method != "GET" {
-        return Err(Error::bad_request(
-            "local-only can only be used with GET requests",
-        ));
-    }
-
-    let op = match request.method.as_str() {
-        "GET" => KeyringOp::List,
-        method => {
-            let method = method.to_owned();
-            let body = request.json_body(context.settings()).await?;
-            let Body { key } = json::decode_strict(&body, &[])?;
-            if key.is_empty() {
-                return Err(Error::bad_request("Missing key"));
-            }
-            let key = KeyText(key);
-            match method.as_str() {
-                "POST" => KeyringOp::Install(key),
-                "PUT" => KeyringOp::Use(key),
-                _ => KeyringOp::Remove(key),
-            }
-        }
-    };
-
-    let pools = context.node().keyring(op.clone(), own_only).await?;
+    let pools = context.node().keyring(KeyringOp::List, own_only).await?;
     refuse_errors(&pools)?;
-    if op != KeyringOp::List {
-        let mut response = empty(StatusCode::OK);
-        if let Some(warning) = context
-            .node()
-            .membership()
-            .pools()
-            .keyring_warning(context.permissions())
-        {
-            response.set("X-Consul-Keyring-Warning", Value::Text(warning));
-        }
-        return Ok(response);
-    }
 
     let views = pools.iter().map(|pool| View {
         wan: pool.wan,
@@ -82,6 +78,51 @@ pub(crate) async fn handle(context: &Context, mut request: Request) -> Result<Re
         num_nodes: pool.nodes,
     });
     Ok(context.json(&request.params, &views.collect::<Vec<_>>()))
+}
+
+async fn install(context: &Context, request: &Request) -> Result<Response, Error> {
+    change(context, request, KeyringOp::Install).await
+}
+
+async fn make_primary(context: &Context, request: &Request) -> Result<Response, Error> {
+    change(context, request, KeyringOp::Use).await
+}
+
+async fn remove(context: &Context, request: &Request) -> Result<Response, Error> {
+    change(context, request, KeyringOp::Remove).await
+}
+
+async fn change(
+    context: &Context,
+    request: &Request,
+    op: fn(KeyText) -> KeyringOp,
+) -> Result<Response, Error> {
+    #[derive(Deserialize, Default)]
+    #[serde(default)]
+    struct Body {
+        key: String,
+    }
+
+    check(request)?;
+    if request.params.switch("local-only")? {
+        return Err(Error::bad_request(
+            "local-only can only be used with GET requests",
+        ));
+    }
+    let body = request.json_body(context.settings()).await?;
+    let Body { key } = json::decode_strict(&body, &[])?;
+    if key.is_empty() {
+        return Err(Error::bad_request("Missing key"));
+    }
+
+    let pools = context.node().keyring(op(KeyText(key)), false).await?;
+    refuse_errors(&pools)?;
+    let mut response = empty(StatusCode::OK);
+    let members = context.node().membership().pools();
+    if let Some(warning) = members.keyring_warning(context.permissions()) {
+        response.set("X-Consul-Keyring-Warning", Value::Text(warning));
+    }
+    Ok(response)
 }
 
 /// Fails if any node reported an error, listing the errors by gossip pool.

@@ -1,107 +1,69 @@
 //! `/v1/kv/`
 
-use futures::FutureExt as _;
-use futures::future::{BoxFuture, Either, ready};
 use hyper::StatusCode;
 use uuid::Uuid;
 
 use super::kv_pages;
-use crate::blocking::{Headers, check_scope, read};
+use crate::blocking::{check_scope, read};
+use crate::endpoint::Permission::CheckedByServer;
+use crate::endpoint::{Endpoint, Selection, Subject, endpoint};
 use crate::error::Error;
 use crate::key_slashes::{self, Action, Extent};
-use crate::render::{Shape, read_and_render};
+use crate::render::{self, Shape};
 use crate::request::{Params, Request};
 use crate::response::{Body, Response, Value, empty};
 use crate::result_filter::ResultFilter;
-use crate::server::ResponseFuture;
 use crate::{Context, key_names};
-use agent_state::{Answer, Command, KvCommand, KvEntry, KvForm, KvOp, KvWrite, Outcome, Query};
+use agent_state::{Command, KvCommand, KvEntry, KvForm, KvOp, KvWrite, Outcome, queries};
 
-/// Handles all methods of `/v1/kv/KEY`.
-pub(crate) fn handle(
-    context: &Context,
-    request: Request,
-    key: String,
-) -> impl Future<Output = Result<Response, Error>> + Send {
-    // Box every future except GET, which blocking queries hold for a long time.
-    let boxed: BoxFuture<'_, _> = match request.method.as_str() {
-        _ if key_slashes::needs_lookup(&key, &request.params) => {
-            Box::pin(handle_extra_slashes(context, request, key))
-        }
-        "PUT" => put_any(context, request, key),
-        "DELETE" => Box::pin(delete(context, request, key)),
-        _ => return read_any(context, request, key),
-    };
-    Either::Right(boxed)
-}
-
-/// Handles a request for the key that a name with extra slashes means.
-async fn handle_extra_slashes(
-    context: &Context,
-    mut request: Request,
-    name: String,
-) -> Result<Response, Error> {
-    let params = &mut request.params;
-    match request.method.as_str() {
-        "PUT" => {
-            let key = key_slashes::resolve(context, params, name, Action::Write).await?;
-            put_any(context, request, key).await
-        }
-        "DELETE" => {
-            let action = Action::Delete(Extent::prefix_if(params.has("recurse")));
-            let key = key_slashes::resolve(context, params, name, action).await?;
-            delete(context, request, key).await
-        }
-        _ => {
-            let extent = Extent::prefix_if(params.has("keys") || params.has("recurse"));
-            let key = key_slashes::resolve_blocking(context, params, name, extent).await?;
-            read_any(context, request, key).await
-        }
-    }
-}
-
-fn put_any(context: &Context, request: Request, key: String) -> ResponseFuture<'_> {
-    match key_names::problem(&key) {
-        None => Box::pin(put(context, request, key)),
-        Some(problem) => Box::pin(put_with_key_warning(context, request, key, problem)),
-    }
-}
+pub(crate) const ENDPOINTS: &[Endpoint] = &[
+    endpoint!(GET, "/v1/kv/", CheckedByServer, get)
+        .params(&[
+            "raw",
+            "recurse",
+            "keys",
+            "separator",
+            "seperator",
+            "exact",
+            "page-size",
+            "page-after",
+            "changes-since",
+        ])
+        .blocks_on(Selection::ByTokenInPrefix)
+        .subject(Subject::Key),
+    endpoint!(PUT, "/v1/kv/", CheckedByServer, put)
+        .params(&["cas", "flags", "acquire", "release", "exact"])
+        .subject(Subject::Key),
+    endpoint!(DELETE, "/v1/kv/", CheckedByServer, delete)
+        .params(&["cas", "recurse", "exact"])
+        .subject(Subject::Key),
+];
 
 /// Reads a single key, or the key names or entries under a prefix.
-fn read_any(
-    context: &Context,
-    request: Request,
-    key: String,
-) -> Either<impl Future<Output = Result<Response, Error>> + Send, ResponseFuture<'_>> {
-    if request.params.has("keys") {
-        Either::Right(keys(context, request.params, key))
-    } else if request.params.has("recurse") {
-        Either::Right(entries(context, request.params, key))
+async fn get(context: &Context, request: &Request) -> Result<Response, Error> {
+    let is_prefix = request.params.has("keys") || request.params.has("recurse");
+    let extent = Extent::prefix_if(is_prefix);
+    let (key, params) =
+        key_slashes::resolve_blocking(context, &request.params, request.rest(), extent).await?;
+
+    if !is_prefix {
+        entry(context, &params, key).await
+    } else if params.has("keys") {
+        keys(context, &params, key).await
     } else {
-        Either::Left(get(context, request, key))
+        entries(context, &params, key).await
     }
 }
 
-fn get(
-    context: &Context,
-    request: Request,
-    key: String,
-) -> impl Future<Output = Result<Response, Error>> + Send {
-    let query = match named(key) {
-        Ok(key) => Query::KvGet { key },
-        Err(error) => return Either::Right(ready(Err(error))),
+async fn entry(context: &Context, params: &Params, key: String) -> Result<Response, Error> {
+    let query = queries::kv_get(named(key)?);
+    let (entry, headers) = read(context, params, &query).await?;
+    let response = match entry {
+        Some(entry) if params.has("raw") => raw(&entry),
+        Some(entry) => context.compact_json(params, std::slice::from_ref(&entry)),
+        None => empty(StatusCode::NOT_FOUND),
     };
-    let found = read(context, &request.params, query);
-    Either::Left(found.map(move |found| {
-        let (answer, headers) = found?;
-        let params = &request.params;
-        let response = match answer {
-            Answer::Kv(Some(entry)) if params.has("raw") => raw(&entry),
-            Answer::Kv(Some(entry)) => context.compact_json(params, std::slice::from_ref(&entry)),
-            _ => empty(StatusCode::NOT_FOUND),
-        };
-        Ok(headers.add_to(response))
-    }))
+    Ok(headers.add_to(response))
 }
 
 /// `?raw`: only the value, with headers that prevent a browser from interpreting it.
@@ -113,82 +75,75 @@ fn raw(entry: &KvEntry) -> Response {
     response
 }
 
-fn entries(context: &Context, params: Params, prefix: String) -> ResponseFuture<'_> {
-    let prefix = named(prefix).unwrap_or_default();
-    if kv_pages::is_requested(&params) {
-        return Box::pin(kv_pages::read(context, params, prefix, KvForm::Entries));
+async fn entries(context: &Context, params: &Params, prefix: String) -> Result<Response, Error> {
+    if kv_pages::is_requested(params) {
+        return Box::pin(kv_pages::read(context, params, prefix, KvForm::Entries)).await;
     }
 
-    read_and_render(
+    let query = queries::kv_list(prefix);
+    render::list(
         context,
         params,
-        Ok((Query::KvList { prefix }, false)),
+        &query,
         Some(Shape::Entries),
-        show_list,
+        async |entries| {
+            if entries.is_empty() {
+                return Ok(empty(StatusCode::NOT_FOUND));
+            }
+            Ok(
+                context.list(params, ResultFilter::default(), entries, |entry, out| {
+                    out.push(entry)
+                }),
+            )
+        },
     )
+    .await
 }
 
-fn keys(context: &Context, params: Params, prefix: String) -> ResponseFuture<'_> {
+async fn keys(context: &Context, params: &Params, prefix: String) -> Result<Response, Error> {
     // `seperator` is the original misspelling, which clients still send.
     let separator = params.get("separator").or(params.get("seperator"));
     let separator = separator.unwrap_or_default().to_owned();
-    if kv_pages::is_requested(&params) {
+    if kv_pages::is_requested(params) {
         let form = KvForm::Keys { separator };
-        return Box::pin(kv_pages::read(context, params, prefix, form));
+        return Box::pin(kv_pages::read(context, params, prefix, form)).await;
     }
 
-    let at_root = prefix.is_empty();
-    let query = Query::KvKeys { prefix, separator };
-    read_and_render(
-        context,
-        params,
-        Ok((query, at_root)),
-        Some(Shape::Keys),
-        show_list,
-    )
+    let is_root = prefix.is_empty();
+    let query = queries::kv_keys(prefix, separator);
+    render::list(context, params, &query, Some(Shape::Keys), async |keys| {
+        if keys.is_empty() && !is_root {
+            return Ok(empty(StatusCode::NOT_FOUND));
+        }
+        Ok(
+            context.list(params, ResultFilter::default(), keys, |key, out| {
+                out.push(key)
+            }),
+        )
+    })
+    .await
 }
 
-fn show_list(
-    context: &Context,
-    params: Params,
-    may_be_empty: bool,
-    answer: Answer,
-    headers: Headers,
-) -> ResponseFuture<'_> {
-    let all = ResultFilter::default();
-    let response = match answer {
-        Answer::KvList(entries) if !entries.is_empty() => {
-            context.list(&params, all, entries, |entry, out| out.push(entry))
-        }
-        Answer::Keys(keys) if may_be_empty || !keys.is_empty() => {
-            context.list(&params, all, keys, |key, out| out.push(key))
-        }
-        _ => empty(StatusCode::NOT_FOUND),
-    };
-    Box::pin(ready(Ok(headers.add_to(response))))
-}
+/// Writes a key, and can acquire or release its lock.
+async fn put(context: &Context, request: &Request) -> Result<Response, Error> {
+    let name = request.rest().to_owned();
+    let key = key_slashes::resolve(context, &request.params, name, Action::Write).await?;
+    let problem = key_names::problem(&key);
+    if problem.is_some() {
+        key_names::check(context.settings(), &key)?;
+    }
 
-/// Writes a key that Consul 1.22 and later reject, and sets the header that Consul's client shows as a warning.
-async fn put_with_key_warning(
-    context: &Context,
-    request: Request,
-    key: String,
-    problem: &'static str,
-) -> Result<Response, Error> {
-    key_names::check(context.settings(), &key)?;
-    let mut response = put(context, request, key).await?;
-    let warning = format!("Consul 1.22 and later reject this key: {problem}");
-    response.set("X-Consul-KV-Warning", Value::Text(warning));
+    let mut response = set(context, request, named(key)?).await?;
+    if let Some(problem) = problem {
+        // Consul's client shows this header as a warning.
+        let warning = format!("Consul 1.22 and later reject this key: {problem}");
+        response.set("X-Consul-KV-Warning", Value::Text(warning));
+    }
     Ok(response)
 }
 
-pub(crate) async fn put(
-    context: &Context,
-    mut request: Request,
-    key: String,
-) -> Result<Response, Error> {
-    let key = named(key)?;
-    check_scope(context.settings(), &request.params)?;
+async fn set(context: &Context, request: &Request, key: String) -> Result<Response, Error> {
+    check_scope(&request.params)?;
     request.params.exclusive(&["cas", "acquire", "release"])?;
 
     let flags = request.params.number("flags")?.unwrap_or(0);
@@ -223,7 +178,7 @@ pub(crate) async fn put(
         Condition::Acquire(session) => KvOp::Lock { write, session },
         Condition::Release(session) => KvOp::Unlock { write, session },
     };
-    apply(context, &request, key, op).await
+    apply(context, &request.params, key, op).await
 }
 
 /// The condition of a write.
@@ -234,34 +189,35 @@ enum Condition {
     Release(Uuid),
 }
 
-async fn delete(context: &Context, request: Request, key: String) -> Result<Response, Error> {
+/// Deletes a key or a prefix.
+async fn delete(context: &Context, request: &Request) -> Result<Response, Error> {
     let params = &request.params;
-    check_scope(context.settings(), params)?;
+    let action = Action::Delete(Extent::prefix_if(params.has("recurse")));
+    let key = key_slashes::resolve(context, params, request.rest().to_owned(), action).await?;
+    check_scope(params)?;
     params.exclusive(&["recurse", "cas"])?;
     if params.has("recurse") {
-        return apply(context, &request, key, KvOp::DeleteTree).await;
+        return apply(context, &request.params, key, KvOp::DeleteTree).await;
     }
     let key = named(key)?;
     let op = match params.number("cas")? {
         Some(index) => KvOp::DeleteCas { index },
         None => KvOp::Delete,
     };
-    apply(context, &request, key, op).await
+    apply(context, &request.params, key, op).await
 }
 
-/// Proposes a change of a key. Not an `async fn`, which would hold the command while it waits.
-fn apply<'a>(
-    context: &'a Context,
-    request: &'a Request,
+async fn apply(
+    context: &Context,
+    params: &Params,
     key: String,
     op: KvOp,
-) -> impl Future<Output = Result<Response, Error>> + Send + 'a {
-    let command = Command::Kv(KvCommand { key, op });
-    context.propose(command).map(|outcome| match outcome? {
-        Outcome::Bool(made) => Ok(context.json(&request.params, &made)),
+) -> Result<Response, Error> {
+    match context.write(Command::Kv(KvCommand { key, op })).await? {
+        Outcome::Bool(is_done) => Ok(context.json(params, &is_done)),
         Outcome::Error { text, .. } => Err(Error::internal(format!("raft apply failed: {text}"))),
-        _ => Ok(context.json(&request.params, &true)),
-    })
+        _ => Ok(context.json(params, &true)),
+    }
 }
 
 fn named(key: String) -> Result<String, Error> {

@@ -37,18 +37,18 @@ pub(super) fn is_requested(params: &Params) -> bool {
 
 pub(super) async fn read(
     context: &Context,
-    params: Params,
+    params: &Params,
     prefix: String,
     form: KvForm,
 ) -> Result<Response, Error> {
     let page_query = KvPageQuery {
         prefix,
         form,
-        start: start(&params)?,
-        page_size: page_size(&params)?,
+        start: start(params)?,
+        page_size: page_size(params)?,
     };
     let mut query = Query::KvPage(Box::new(page_query.clone()));
-    let read = Read::new(context, &params, &query)?;
+    let read = Read::new(context, params, &query)?;
 
     let found = match read.find(context, &query).await {
         // A server before 0.7.0 can only send all keys.
@@ -66,7 +66,7 @@ pub(super) async fn read(
         Answer::KvPage(page) => *page,
         all => page_query.page_of(all),
     };
-    let response = show(context, &params, &page_query.form, page);
+    let response = show(context, params, &page_query.form, page);
     if let (Body::List(list), Some(memory)) = (&response.body, memory) {
         list.hold(memory, None);
     }

@@ -11,9 +11,10 @@ use hyper::StatusCode;
 use serde::Deserialize;
 use serde_json::Value as Json;
 
-use super::catalog::named;
 use crate::Context;
 use crate::blocking::{check_scope, mark_filtered, wait};
+use crate::endpoint::Permission::{CheckedByHandler, Report};
+use crate::endpoint::{Datacenter, Endpoint, Limit, OtherParams, endpoint};
 use crate::error::Error;
 use crate::json;
 use crate::request::{Params, Request};
@@ -22,11 +23,128 @@ use crate::result_filter::ResultFilter;
 use agent_config::service_definition::{RawDefinition, admission};
 use agent_local::{self as local, InstanceHealth};
 use agent_state::CheckStatus;
+use agent_state::CheckStatus::{Critical, Passing, Warning};
 use agent_state::filter::schema;
 use agent_types::go_bool;
 use central_config::CentralConfig;
 use hash::content_hash;
 use views::{AgentService, HealthOfService};
+
+pub(crate) const ENDPOINTS: &[Endpoint] = &[
+    endpoint!(GET, "/v1/agent/services", CheckedByHandler, services)
+        .params(&["filter"])
+        .datacenter(Datacenter::Own),
+    endpoint!(
+        PUT,
+        "/v1/agent/service/register",
+        CheckedByHandler,
+        register_service
+    )
+    .params(&["replace-existing-checks"])
+    .datacenter(Datacenter::Own),
+    // Refusing a deregistration for a parameter would keep a dead instance.
+    endpoint!(
+        PUT,
+        "/v1/agent/service/deregister/",
+        CheckedByHandler,
+        deregister_service
+    )
+    .other_params(OtherParams::Ignored)
+    .datacenter(Datacenter::Own)
+    .limit(Limit::Exempt),
+    endpoint!(
+        PUT,
+        "/v1/agent/service/maintenance/",
+        CheckedByHandler,
+        service_maintenance
+    )
+    .params(&["enable", "reason"])
+    .datacenter(Datacenter::Own)
+    .limit(Limit::Unless(enables_maintenance)),
+    endpoint!(GET, "/v1/agent/service/", CheckedByHandler, service)
+        .params(&["hash", "wait"])
+        .datacenter(Datacenter::Own),
+    endpoint!(
+        PUT,
+        "/v1/agent/maintenance",
+        CheckedByHandler,
+        node_maintenance
+    )
+    .params(&["enable", "reason"])
+    .datacenter(Datacenter::Own)
+    .limit(Limit::Unless(enables_maintenance)),
+    endpoint!(GET, "/v1/agent/checks", CheckedByHandler, checks)
+        .params(&["filter"])
+        .datacenter(Datacenter::Own),
+    endpoint!(
+        PUT,
+        "/v1/agent/check/register",
+        CheckedByHandler,
+        register_check
+    )
+    .datacenter(Datacenter::Own),
+    endpoint!(
+        PUT,
+        "/v1/agent/check/deregister/",
+        CheckedByHandler,
+        deregister_check
+    )
+    .datacenter(Datacenter::Own)
+    .limit(Limit::Exempt),
+    // Refusing a report for a parameter would hide a failure.
+    endpoint!(
+        PUT,
+        "/v1/agent/check/pass/",
+        Report,
+        set_check_status,
+        Passing
+    )
+    .params(&["note"])
+    .other_params(OtherParams::Ignored)
+    .datacenter(Datacenter::Own),
+    endpoint!(
+        PUT,
+        "/v1/agent/check/warn/",
+        Report,
+        set_check_status,
+        Warning
+    )
+    .params(&["note"])
+    .other_params(OtherParams::Ignored)
+    .datacenter(Datacenter::Own)
+    .limit(Limit::UnlessBadNews),
+    endpoint!(
+        PUT,
+        "/v1/agent/check/fail/",
+        Report,
+        set_check_status,
+        Critical
+    )
+    .params(&["note"])
+    .other_params(OtherParams::Ignored)
+    .datacenter(Datacenter::Own)
+    .limit(Limit::UnlessBadNews),
+    endpoint!(PUT, "/v1/agent/check/update/", Report, update_check)
+        .other_params(OtherParams::Ignored)
+        .datacenter(Datacenter::Own)
+        .limit(Limit::UnlessBadNews),
+    endpoint!(
+        GET,
+        "/v1/agent/health/service/id/",
+        CheckedByHandler,
+        health_by_id
+    )
+    .params(&["format"])
+    .datacenter(Datacenter::Own),
+    endpoint!(
+        GET,
+        "/v1/agent/health/service/name/",
+        CheckedByHandler,
+        health_by_name
+    )
+    .params(&["format"])
+    .datacenter(Datacenter::Own),
+];
 
 /// Fields of a service that clients send and that have no effect. Most come from a service that the client has read.
 const IGNORED_IN_SERVICE: &[&str] = &["AI", "ContentHash", "Service"];
@@ -53,11 +171,11 @@ impl From<local::Error> for Error {
     }
 }
 
-/// `GET /v1/agent/services`: services by id.
-pub(crate) async fn services(context: &Context, request: &Request) -> Result<Response, Error> {
+/// Services by id.
+async fn services(context: &Context, request: &Request) -> Result<Response, Error> {
     let params = &request.params;
     let filter = ResultFilter::from_params(params, &schema::AGENT_SERVICE)?;
-    check_scope(context.settings(), params)?;
+    check_scope(params)?;
     let services = context.local().services();
     let central = if services.rows.iter().any(|row| !row.kind.is_empty()) {
         CentralConfig::of_all(context).await
@@ -80,15 +198,11 @@ pub(crate) async fn services(context: &Context, request: &Request) -> Result<Res
     Ok(mark_filtered(context, response, services.is_partial))
 }
 
-/// `GET /v1/agent/service/ID`. `?hash=` waits until the service's content hash differs.
-pub(crate) async fn service(
-    context: &Context,
-    request: &Request,
-    id: String,
-) -> Result<Response, Error> {
+/// `?hash=` waits until the service's content hash differs.
+async fn service(context: &Context, request: &Request) -> Result<Response, Error> {
     let params = &request.params;
-    check_scope(context.settings(), params)?;
-    let id = named(id, "Missing service ID")?;
+    check_scope(params)?;
+    let id = request.name("Missing service ID")?;
     let known = params.non_empty("hash");
     let wait = match known {
         None => Duration::ZERO,
@@ -126,13 +240,10 @@ pub(crate) async fn service(
     }
 }
 
-/// `PUT /v1/agent/service/register`: adds or replaces a service.
-pub(crate) async fn register_service(
-    context: &Context,
-    mut request: Request,
-) -> Result<Response, Error> {
-    check_scope(context.settings(), &request.params)?;
-    let body = read_json(context, &mut request).await?;
+/// Adds or replaces a service.
+async fn register_service(context: &Context, request: &Request) -> Result<Response, Error> {
+    check_scope(&request.params)?;
+    let body = read_json(context, request).await?;
     let is_own_datacenter = body["Datacenter"] == context.settings().datacenter;
     let (raw, mut unknown) = RawDefinition::service(body).map_err(local::Error::from)?;
     unknown.retain(|name| !(is_own_datacenter && name == "Datacenter"));
@@ -146,7 +257,7 @@ pub(crate) async fn register_service(
         }
     }
     let replace = request.params.is_set("replace-existing-checks");
-    let registrant = registrant(context, &request, &raw).await?;
+    let registrant = registrant(context, request, &raw).await?;
     let local = registrant.as_ref().unwrap_or(context).local();
     local.register_service(&raw, replace).await?;
     Ok(empty(StatusCode::OK))
@@ -172,23 +283,18 @@ async fn registrant(
         .map(Some)
 }
 
-/// `PUT /v1/agent/service/deregister/ID`.
-pub(crate) async fn deregister_service(
-    context: &Context,
-    request: &Request,
-    id: String,
-) -> Result<Response, Error> {
-    check_scope(context.settings(), &request.params)?;
-    let id = named(id, "Missing service ID")?;
+async fn deregister_service(context: &Context, request: &Request) -> Result<Response, Error> {
+    check_scope(&request.params)?;
+    let id = request.name("Missing service ID")?;
     context.local().deregister_service(&id).await?;
     Ok(empty(StatusCode::OK))
 }
 
-/// `GET /v1/agent/checks`: checks by id.
-pub(crate) fn checks(context: &Context, request: &Request) -> Result<Response, Error> {
+/// Checks by id.
+async fn checks(context: &Context, request: &Request) -> Result<Response, Error> {
     let params = &request.params;
     let filter = ResultFilter::from_params(params, &schema::CHECK)?;
-    check_scope(context.settings(), params)?;
+    check_scope(params)?;
     let checks = context.local().checks();
     let shown: BTreeMap<_, _> = checks
         .rows
@@ -200,13 +306,10 @@ pub(crate) fn checks(context: &Context, request: &Request) -> Result<Response, E
     Ok(mark_filtered(context, response, checks.is_partial))
 }
 
-/// `PUT /v1/agent/check/register`: adds or replaces a check.
-pub(crate) async fn register_check(
-    context: &Context,
-    mut request: Request,
-) -> Result<Response, Error> {
-    check_scope(context.settings(), &request.params)?;
-    let body = read_json(context, &mut request).await?;
+/// Adds or replaces a check.
+async fn register_check(context: &Context, request: &Request) -> Result<Response, Error> {
+    check_scope(&request.params)?;
+    let body = read_json(context, request).await?;
     let (raw, unknown) = RawDefinition::check(body).map_err(local::Error::from)?;
     let raw = raw.with_default_token(&request.token);
     let check = raw.to_check();
@@ -216,7 +319,7 @@ pub(crate) async fn register_check(
         .is_ok_and(|check| check.service_id.is_empty());
     refuse_unknown(unknown, if is_of_node { &[] } else { IGNORED_IN_CHECK })?;
     let check = check.map_err(local::Error::from)?;
-    let registrant = registrant(context, &request, &raw).await?;
+    let registrant = registrant(context, request, &raw).await?;
     let local = registrant.as_ref().unwrap_or(context).local();
     // The registration reports a service that is missing or hidden.
     if let Ok(Some(health)) = local.health_by_id(&check.service_id) {
@@ -231,71 +334,76 @@ pub(crate) async fn register_check(
     Ok(empty(StatusCode::OK))
 }
 
-/// `PUT /v1/agent/check/deregister/ID`.
-pub(crate) async fn deregister_check(
-    context: &Context,
-    request: &Request,
-    id: String,
-) -> Result<Response, Error> {
-    check_scope(context.settings(), &request.params)?;
-    let id = named(id, "Missing check ID")?;
+async fn deregister_check(context: &Context, request: &Request) -> Result<Response, Error> {
+    check_scope(&request.params)?;
+    let id = request.name("Missing check ID")?;
     context.local().deregister_check(&id).await?;
     Ok(empty(StatusCode::OK))
 }
 
 /// `PUT /v1/agent/check/pass/ID`, `warn` and `fail`: sets the status of a TTL check. `?note=` is its output.
-pub(crate) async fn set_check_status(
+async fn set_check_status(
     context: &Context,
     request: &Request,
-    id: String,
     status: CheckStatus,
 ) -> Result<Response, Error> {
-    check_scope(context.settings(), &request.params)?;
-    context.admit_check_status(request, &id, status)?;
+    let id = request.rest();
+    check_scope(&request.params)?;
+    context.admit_check_status(request, id, status)?;
     let note = request.params.get("note").unwrap_or_default();
     context
         .local()
-        .heartbeat(&id, status, note, &request.token)
+        .heartbeat(id, status, note, &request.token)
         .await?;
     Ok(empty(StatusCode::OK))
 }
 
-/// `PUT /v1/agent/check/update/ID`: sets the status and output of a TTL check from the body.
-pub(crate) async fn update_check(
-    context: &Context,
-    mut request: Request,
-    id: String,
-) -> Result<Response, Error> {
+/// Sets the status and output of a TTL check from the body.
+async fn update_check(context: &Context, request: &Request) -> Result<Response, Error> {
     #[derive(Deserialize, Default)]
     #[serde(default)]
     struct Update {
         status: String,
         output: String,
     }
-    check_scope(context.settings(), &request.params)?;
+    let id = request.rest();
+    check_scope(&request.params)?;
     let body = request.json_body(context.settings()).await?;
     let Update { status, output } = json::decode_strict(&body, &[])?;
     let status = CheckStatus::parse(&status)
         .ok_or_else(|| Error::bad_request(format!("Invalid check status: '{status}'")))?;
-    context.admit_check_status(&request, &id, status)?;
+    context.admit_check_status(request, id, status)?;
     context
         .local()
-        .heartbeat(&id, status, &output, &request.token)
+        .heartbeat(id, status, &output, &request.token)
         .await?;
     Ok(empty(StatusCode::OK))
 }
 
-/// `PUT /v1/agent/maintenance` and `.../service/maintenance/ID`: enables or disables maintenance mode.
-pub(crate) async fn set_maintenance(
+/// Starts or ends the maintenance mode of this node.
+async fn node_maintenance(context: &Context, request: &Request) -> Result<Response, Error> {
+    check_scope(&request.params)?;
+    set_maintenance(context, request, None).await
+}
+
+/// Starts or ends the maintenance mode of a service.
+async fn service_maintenance(context: &Context, request: &Request) -> Result<Response, Error> {
+    check_scope(&request.params)?;
+    let service = request.name("Missing service ID")?;
+    set_maintenance(context, request, Some(&service)).await
+}
+
+/// Enabling maintenance takes instances out of service, and repeating the request writes nothing.
+fn enables_maintenance(request: &Request) -> bool {
+    request.params.get("enable").and_then(go_bool::parse) == Some(true)
+}
+
+async fn set_maintenance(
     context: &Context,
     request: &Request,
-    service: Option<String>,
+    service: Option<&str>,
 ) -> Result<Response, Error> {
     let params = &request.params;
-    check_scope(context.settings(), params)?;
-    let service = service
-        .map(|id| named(id, "Missing service ID"))
-        .transpose()?;
     let Some(enable) = params.get("enable") else {
         return Err(Error::bad_request("Missing value for enable"));
     };
@@ -304,20 +412,16 @@ pub(crate) async fn set_maintenance(
     let reason = params.get("reason").unwrap_or_default();
     context
         .local()
-        .set_maintenance(service.as_deref(), on.then_some(reason), &request.token.0)
+        .set_maintenance(service, on.then_some(reason), &request.token.0)
         .await?;
     Ok(empty(StatusCode::OK))
 }
 
-/// `GET /v1/agent/health/service/id/ID`: the health of one service, which also sets the HTTP status.
-pub(crate) fn health_by_id(
-    context: &Context,
-    request: &Request,
-    id: String,
-) -> Result<Response, Error> {
+/// The health of one service, which also sets the HTTP status.
+async fn health_by_id(context: &Context, request: &Request) -> Result<Response, Error> {
     let params = &request.params;
-    check_scope(context.settings(), params)?;
-    let id = named(id, "Missing serviceID")?;
+    check_scope(params)?;
+    let id = request.name("Missing serviceID")?;
     let Some(health) = context.local().health_by_id(&id)? else {
         let why = format!("ServiceId {id} not found");
         let nothing = HealthOfService::nothing();
@@ -334,16 +438,12 @@ pub(crate) fn health_by_id(
     Ok(mark_filtered(context, response, health.checks.is_partial))
 }
 
-/// `GET /v1/agent/health/service/name/NAME`: the health of a service's instances on this agent. The least healthy instance sets
+/// The health of a service's instances on this agent. The least healthy instance sets
 /// the HTTP status.
-pub(crate) fn health_by_name(
-    context: &Context,
-    request: &Request,
-    name: String,
-) -> Result<Response, Error> {
+async fn health_by_name(context: &Context, request: &Request) -> Result<Response, Error> {
     let params = &request.params;
-    check_scope(context.settings(), params)?;
-    let name = named(name, "Missing service Name")?;
+    check_scope(params)?;
+    let name = request.name("Missing service Name")?;
     let found = context.local().health_by_name(&name)?;
 
     let mut code = 404;
@@ -409,7 +509,7 @@ fn refuse_unknown(mut names: Vec<String>, ignored: &[&str]) -> Result<(), Error>
 }
 
 /// Reads the body, which must be JSON.
-async fn read_json(context: &Context, request: &mut Request) -> Result<Json, Error> {
+async fn read_json(context: &Context, request: &Request) -> Result<Json, Error> {
     let body = request.json_body(context.settings()).await?;
     json::value(&body).map_err(json::undecodable)
 }

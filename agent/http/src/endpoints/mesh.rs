@@ -7,9 +7,11 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::catalog::{named, unexpected};
+use super::catalog::unexpected;
 use crate::Context;
-use crate::blocking::{FILTERED_BY_ACLS, check_scope, read};
+use crate::blocking::{FILTERED_BY_ACLS, check_scope, read_untyped};
+use crate::endpoint::Permission::CheckedByServer;
+use crate::endpoint::{Endpoint, OtherParams, Selection, endpoint};
 use crate::error::Error;
 use crate::json;
 use crate::request::Request;
@@ -19,12 +21,58 @@ use agent_state::entries::gateways::GatewayService;
 use agent_state::{ANONYMOUS_SECRET, Answer, Command, Outcome, Query, VirtualIpCommand};
 use agent_types::duration;
 
+pub(crate) const ENDPOINTS: &[Endpoint] = &[
+    endpoint!(
+        GET,
+        "/v1/discovery-chain/",
+        CheckedByServer,
+        discovery_chain
+    )
+    .params(&["compile-dc"])
+    .blocks_on(Selection::Always),
+    endpoint!(
+        POST,
+        "/v1/discovery-chain/",
+        CheckedByServer,
+        discovery_chain
+    )
+    .params(&["compile-dc"])
+    .other_params(OtherParams::Ignored)
+    .blocks(),
+    endpoint!(
+        GET,
+        "/v1/catalog/gateway-services/",
+        CheckedByServer,
+        gateway_services
+    )
+    .blocks_on(Selection::Always),
+    endpoint!(
+        GET,
+        "/v1/exported-services",
+        CheckedByServer,
+        exported_services
+    )
+    .blocks(),
+    endpoint!(
+        PUT,
+        "/v1/internal/service-virtual-ip",
+        CheckedByServer,
+        assign_virtual_ips
+    ),
+    endpoint!(
+        GET,
+        "/v1/connect/proxy-status",
+        CheckedByServer,
+        proxy_status
+    ),
+];
+
 /// Maximum number of manual virtual IPs of a service. Consul's value.
 const MANUAL_MAX: usize = 8;
 
-/// `GET /v1/connect/proxy-status`: each proxy and gateway, with the state of its xDS stream.
-pub(crate) async fn proxy_status(context: &Context, request: &Request) -> Result<Response, Error> {
-    check_scope(context.settings(), &request.params)?;
+/// Each proxy and gateway, with the state of its xDS stream.
+async fn proxy_status(context: &Context, request: &Request) -> Result<Response, Error> {
+    check_scope(&request.params)?;
     let list = context.node().proxy_status().await?;
     let mut response = context.json(&request.params, &list.proxies);
     if list.is_filtered && context.node().secret() != ANONYMOUS_SECRET {
@@ -33,13 +81,9 @@ pub(crate) async fn proxy_status(context: &Context, request: &Request) -> Result
     Ok(response)
 }
 
-/// `/v1/discovery-chain/SERVICE`: the compiled discovery chain. The body of a `POST` may override settings.
-pub(crate) async fn discovery_chain(
-    context: &Context,
-    mut request: Request,
-    name: String,
-) -> Result<Response, Error> {
-    let service = named(name, "Missing chain name")?;
+/// The compiled discovery chain. The body of a `POST` may override settings.
+async fn discovery_chain(context: &Context, request: &Request) -> Result<Response, Error> {
+    let service = request.name("Missing chain name")?;
     let datacenter = request.params.non_empty("compile-dc").map(str::to_owned);
     let mut wanted = ChainRequest {
         service,
@@ -48,13 +92,13 @@ pub(crate) async fn discovery_chain(
     };
 
     if request.method == "POST" {
-        check_scope(context.settings(), &request.params)?;
+        check_scope(&request.params)?;
         let body = request.json_body(context.settings()).await?;
         overrides(&body, &mut wanted)?;
     }
 
     let params = &request.params;
-    let (answer, headers) = read(context, params, Query::Chain(Box::new(wanted))).await?;
+    let (answer, headers) = read_untyped(context, params, Query::Chain(Box::new(wanted))).await?;
     let Answer::Chain(compiled) = answer else {
         return Err(unexpected());
     };
@@ -104,15 +148,12 @@ fn overrides(body: &[u8], wanted: &mut ChainRequest) -> Result<(), Error> {
     Ok(())
 }
 
-/// `GET /v1/catalog/gateway-services/GATEWAY`: the services that a gateway exposes.
-pub(crate) async fn gateway_services(
-    context: &Context,
-    request: &Request,
-    name: String,
-) -> Result<Response, Error> {
+/// The services that a gateway exposes.
+async fn gateway_services(context: &Context, request: &Request) -> Result<Response, Error> {
     let params = &request.params;
-    let gateway = named(name, "Missing gateway name")?;
-    let (answer, headers) = read(context, params, Query::GatewayServices { gateway }).await?;
+    let gateway = request.name("Missing gateway name")?;
+    let (answer, headers) =
+        read_untyped(context, params, Query::GatewayServices { gateway }).await?;
     let Answer::GatewayServices(found) = answer else {
         return Err(unexpected());
     };
@@ -180,13 +221,10 @@ impl<'a> GatewayView<'a> {
     }
 }
 
-/// `GET /v1/exported-services`: exported services with their consumers.
-pub(crate) async fn exported_services(
-    context: &Context,
-    request: &Request,
-) -> Result<Response, Error> {
+/// Exported services with their consumers.
+async fn exported_services(context: &Context, request: &Request) -> Result<Response, Error> {
     let params = &request.params;
-    let (answer, headers) = read(context, params, Query::ExportedServices).await?;
+    let (answer, headers) = read_untyped(context, params, Query::ExportedServices).await?;
     let Answer::ExportedServices(found) = answer else {
         return Err(unexpected());
     };
@@ -204,19 +242,18 @@ struct Assignment {
     manualvips: Vec<String>,
 }
 
-/// `PUT /v1/internal/service-virtual-ip`: assigns manual virtual IPs to a service.
-pub(crate) async fn assign_virtual_ips(
-    context: &Context,
-    mut request: Request,
-) -> Result<Response, Error> {
-    check_scope(context.settings(), &request.params)?;
+/// Assigns manual virtual IPs to a service.
+async fn assign_virtual_ips(context: &Context, request: &Request) -> Result<Response, Error> {
+    check_scope(&request.params)?;
     let body = request.json_body(context.settings()).await?;
     let assignment = json::decode_strict(&body, &[])?;
     let Assignment {
         service,
         manualvips: addresses,
     } = assignment;
-    let service = named(service, "Missing service name")?;
+    if service.is_empty() {
+        return Err(Error::bad_request("Missing service name"));
+    }
     if addresses.len() > MANUAL_MAX {
         return Err(Error::bad_request(format!(
             "cannot associate more than {MANUAL_MAX} manual virtual IPs with the same service"

@@ -11,11 +11,12 @@ use uuid::Uuid;
 use super::catalog::unexpected;
 use crate::Context;
 use crate::blocking::{
-    BodyMeta, Headers, Read, check_scope, effective, read, read_now, translated,
+    BodyMeta, Headers, Read, check_scope, effective, read_now_untyped, read_untyped, translated,
 };
-use crate::error::Error;
+use crate::endpoint::Permission::CheckedByServer;
+use crate::endpoint::{Endpoint, endpoint};
+use crate::error::{Error, wrong_method};
 use crate::json;
-use crate::near_sort::CALLER;
 use crate::request::{Params, Request};
 use crate::response::{Response, empty};
 use agent_acl::{Access, HIDDEN_SECRET, Resource};
@@ -29,22 +30,36 @@ use agent_state::{
 };
 use agent_types::name::check_trimmed;
 
-/// `/v1/query`: lists prepared queries, or creates one.
-pub(crate) async fn all(context: &Context, mut request: Request) -> Result<Response, Error> {
-    if request.method != "POST" {
-        let (answer, headers) = read(context, &request.params, Query::PreparedQueries).await?;
-        let Answer::PreparedQueries(queries) = answer else {
-            return Err(unexpected());
-        };
-        let shown: Vec<_> = queries.iter().map(|query| with_nulls(&**query)).collect();
-        return Ok(headers.add_to(context.json(&request.params, &shown)));
-    }
+pub(crate) const ENDPOINTS: &[Endpoint] = &[
+    endpoint!(GET, "/v1/query", CheckedByServer, all).blocks(),
+    endpoint!(POST, "/v1/query", CheckedByServer, create).params(&["id"]),
+    endpoint!(GET, "/v1/query/", CheckedByServer, get)
+        .params(&["limit", "near", "connect"])
+        .blocks(),
+    endpoint!(PUT, "/v1/query/", CheckedByServer, update),
+    endpoint!(DELETE, "/v1/query/", CheckedByServer, delete),
+];
 
+const EXECUTE: &str = "/execute";
+const EXPLAIN: &str = "/explain";
+
+/// All prepared queries.
+async fn all(context: &Context, request: &Request) -> Result<Response, Error> {
+    let (answer, headers) = read_untyped(context, &request.params, Query::PreparedQueries).await?;
+    let Answer::PreparedQueries(queries) = answer else {
+        return Err(unexpected());
+    };
+    let shown: Vec<_> = queries.iter().map(|query| with_nulls(&**query)).collect();
+    Ok(headers.add_to(context.json(&request.params, &shown)))
+}
+
+/// Creates a prepared query.
+async fn create(context: &Context, request: &Request) -> Result<Response, Error> {
     let id = match request.params.non_empty("id") {
         Some(text) => unused_id(context, text).await?,
         None => context.random().uuid(),
     };
-    let query = decode(context, &mut request, id).await?;
+    let query = decode(context, request, id).await?;
     if query.token == HIDDEN_SECRET {
         return Err(hidden_token());
     }
@@ -81,51 +96,63 @@ async fn unused_id(context: &Context, text: &str) -> Result<Uuid, Error> {
     }
 }
 
-/// `/v1/query/ID`: reads, replaces, deletes, executes or explains a prepared query.
-pub(crate) async fn one(
-    context: &Context,
-    mut request: Request,
-    rest: String,
-) -> Result<Response, Error> {
-    check_scope(context.settings(), &request.params)?;
-    for (suffix, is_execute) in [("/execute", true), ("/explain", false)] {
-        if let Some(name) = rest.strip_suffix(suffix) {
-            return match (request.method.as_str(), is_execute) {
-                ("GET", true) => execute(context, &request, name).await,
-                ("GET", false) => explain(context, &request, name).await,
-                (method, _) => Ok(crate::error::wrong_method(method, &["GET"])),
-            };
-        }
+/// Reads the prepared query `ID`, runs `NAME/execute`, or renders `NAME/explain`.
+async fn get(context: &Context, request: &Request) -> Result<Response, Error> {
+    check_scope(&request.params)?;
+    if let Some(name) = request.rest().strip_suffix(EXECUTE) {
+        return execute(context, request, name).await;
+    }
+    if let Some(name) = request.rest().strip_suffix(EXPLAIN) {
+        return explain(context, request, name).await;
     }
 
-    let id = Uuid::try_parse(&rest).map_err(|_| {
-        Error::internal(format!(
-            "failed prepared query lookup: {rest:?} is not a UUID"
-        ))
-    })?;
-    match request.method.as_str() {
-        "PUT" => {
-            let query = decode(context, &mut request, id).await?;
-            // With ACLs enabled, the leader replaces a redacted token with the stored one.
-            if query.token == HIDDEN_SECRET && !context.has_acls() {
-                return Err(hidden_token());
-            }
-            apply(context, PreparedQueryCommand::Update(Box::new(query))).await?;
-            Ok(empty(StatusCode::OK))
-        }
-        "DELETE" => {
-            apply(context, PreparedQueryCommand::Delete(id)).await?;
-            Ok(empty(StatusCode::OK))
-        }
-        _ => {
-            let found = listed(context, &request, id).await?;
-            let (found, headers) = match found {
-                (Some(found), headers) => (found, headers),
-                (None, headers) => (unlisted(context, &request, id).await?, headers.unfiltered()),
-            };
-            Ok(headers.add_to(context.json(&request.params, &[with_nulls(&*found)])))
-        }
+    let id = id_in_path(request)?;
+    let found = listed(context, request, id).await?;
+    let (found, headers) = match found {
+        (Some(found), headers) => (found, headers),
+        (None, headers) => (unlisted(context, request, id).await?, headers.unfiltered()),
+    };
+    Ok(headers.add_to(context.json(&request.params, &[with_nulls(&*found)])))
+}
+
+async fn update(context: &Context, request: &Request) -> Result<Response, Error> {
+    check_scope(&request.params)?;
+    if is_action(request) {
+        return Ok(wrong_method("PUT", &["GET"]));
     }
+
+    let id = id_in_path(request)?;
+    let query = decode(context, request, id).await?;
+    // With ACLs enabled, the leader replaces a redacted token with the stored one.
+    if query.token == HIDDEN_SECRET && !context.has_acls() {
+        return Err(hidden_token());
+    }
+    apply(context, PreparedQueryCommand::Update(Box::new(query))).await?;
+    Ok(empty(StatusCode::OK))
+}
+
+async fn delete(context: &Context, request: &Request) -> Result<Response, Error> {
+    check_scope(&request.params)?;
+    if is_action(request) {
+        return Ok(wrong_method("DELETE", &["GET"]));
+    }
+
+    let id = id_in_path(request)?;
+    apply(context, PreparedQueryCommand::Delete(id)).await?;
+    Ok(empty(StatusCode::OK))
+}
+
+fn is_action(request: &Request) -> bool {
+    request.rest().ends_with(EXECUTE) || request.rest().ends_with(EXPLAIN)
+}
+
+fn id_in_path(request: &Request) -> Result<Uuid, Error> {
+    let text = request.rest();
+    Uuid::try_parse(text).map_err(|_| {
+        Error::internal(format!(
+            "failed prepared query lookup: {text:?} is not a UUID"
+        ))
+    })
 }
 
 /// The query with this id, if the token may list it.
@@ -134,7 +161,7 @@ async fn listed(
     request: &Request,
     id: Uuid,
 ) -> Result<(Option<Arc<PreparedQuery>>, Headers), Error> {
-    let (answer, headers) = read(context, &request.params, Query::PreparedQueries).await?;
+    let (answer, headers) = read_untyped(context, &request.params, Query::PreparedQueries).await?;
     let Answer::PreparedQueries(queries) = answer else {
         return Err(unexpected());
     };
@@ -152,7 +179,8 @@ async fn unlisted(
     let query = Query::PreparedQuery {
         id_or_name: id.to_string(),
     };
-    let Answer::PreparedQuery(found) = read_now(context, &request.params, query).await? else {
+    let Answer::PreparedQuery(found) = read_now_untyped(context, &request.params, query).await?
+    else {
         return Err(unexpected());
     };
     // Compare the ID to exclude a catch-all template, which matches any name.
@@ -179,7 +207,7 @@ fn hidden_token() -> Error {
 }
 
 async fn apply(context: &Context, step: PreparedQueryCommand) -> Result<(), Error> {
-    match context.propose(Command::Prepared(step)).await? {
+    match context.write(Command::Prepared(step)).await? {
         Outcome::Error {
             code: Refusal::MissingQuery,
             ..
@@ -234,7 +262,8 @@ async fn execute(context: &Context, request: &Request, name: &str) -> Result<Res
     let near = params
         .non_empty("near")
         .unwrap_or(&executed.query.service.near);
-    let origin = prepared::near::origin(near, &context.settings().node_name, params.get(CALLER));
+    let caller = request.client_ip().map(|ip| ip.to_canonical().to_string());
+    let origin = prepared::near::origin(near, &context.settings().node_name, caller.as_deref());
     // Coordinates of different datacenters cannot be compared.
     if !context.is_remote_datacenter() {
         executed.sort(&mut reader, origin).await?;
@@ -329,7 +358,7 @@ async fn explain(context: &Context, request: &Request, name: &str) -> Result<Res
     let query = prepared::definition(&mut reader, Authority::Caller, name).await?;
     let (query, (headers, meta)) = query.zip(reader.last).ok_or_else(not_found)?;
     // The list is ACL-filtered, so it shows whether the token may read this query.
-    let listed = read_now(context, &request.params, Query::PreparedQueries).await?;
+    let listed = read_now_untyped(context, &request.params, Query::PreparedQueries).await?;
     let Answer::PreparedQueries(listed) = listed else {
         return Err(unexpected());
     };
@@ -341,12 +370,8 @@ async fn explain(context: &Context, request: &Request, name: &str) -> Result<Res
     Ok(headers.add_to(context.json(&request.params, &explained)))
 }
 
-async fn decode(
-    context: &Context,
-    request: &mut Request,
-    id: Uuid,
-) -> Result<PreparedQuery, Error> {
-    check_scope(context.settings(), &request.params)?;
+async fn decode(context: &Context, request: &Request, id: Uuid) -> Result<PreparedQuery, Error> {
+    check_scope(&request.params)?;
     let body = request.json_body(context.settings()).await?;
     let body = json::decode_strict::<Body>(&body, &["id"])?;
     let failover = &body.service.failover;

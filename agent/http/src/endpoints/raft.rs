@@ -5,6 +5,8 @@ use uuid::Uuid;
 
 use crate::Context;
 use crate::blocking::check_scope;
+use crate::endpoint::Permission::CheckedByServer;
+use crate::endpoint::{Endpoint, Limit, endpoint};
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::{Response, empty};
@@ -13,6 +15,42 @@ use agent_node::{PeerRef, RaftServer};
 use agent_rpc::FileState;
 use agent_rpc::{ServerState, Verdict};
 use hyper::StatusCode;
+
+pub(crate) const ENDPOINTS: &[Endpoint] = &[
+    endpoint!(
+        GET,
+        "/v1/operator/raft/configuration",
+        CheckedByServer,
+        configuration
+    )
+    .limit(Limit::Exempt),
+    endpoint!(
+        DELETE,
+        "/v1/operator/raft/peer",
+        CheckedByServer,
+        remove_peer
+    )
+    .params(&["id", "address"])
+    .limit(Limit::Exempt),
+    // Consul's documentation and client use POST; PUT is accepted as for other writes.
+    endpoint!(
+        POST,
+        "/v1/operator/raft/transfer-leader",
+        CheckedByServer,
+        transfer_leader
+    )
+    .params(&["id"])
+    .limit(Limit::Exempt),
+    endpoint!(
+        PUT,
+        "/v1/operator/raft/transfer-leader",
+        CheckedByServer,
+        transfer_leader
+    )
+    .params(&["id"])
+    .limit(Limit::Exempt),
+    endpoint!(PUT, "/v1/operator/raft/verify", CheckedByServer, verify).limit(Limit::Exempt),
+];
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
@@ -34,9 +72,8 @@ struct Entry {
     last_index: u64,
 }
 
-/// `GET /v1/operator/raft/configuration`.
-pub(crate) async fn configuration(context: &Context, request: &Request) -> Result<Response, Error> {
-    check_scope(context.settings(), &request.params)?;
+async fn configuration(context: &Context, request: &Request) -> Result<Response, Error> {
+    check_scope(&request.params)?;
     let stale = request.params.has("stale");
     let (servers, index) = context.node().route().raft_configuration(stale).await?;
     let servers = servers.into_iter().map(entry).collect();
@@ -67,9 +104,9 @@ fn entry(server: RaftServer) -> Entry {
     }
 }
 
-/// `DELETE /v1/operator/raft/peer`: removes a server from the Raft configuration.
-pub(crate) async fn remove_peer(context: &Context, request: &Request) -> Result<Response, Error> {
-    check_scope(context.settings(), &request.params)?;
+/// Removes a server from the Raft configuration.
+async fn remove_peer(context: &Context, request: &Request) -> Result<Response, Error> {
+    check_scope(&request.params)?;
     let peer = match (
         request.params.non_empty("id"),
         request.params.non_empty("address"),
@@ -91,12 +128,9 @@ pub(crate) async fn remove_peer(context: &Context, request: &Request) -> Result<
     Ok(empty(StatusCode::OK))
 }
 
-/// `/v1/operator/raft/transfer-leader`: transfers the leadership to another server.
-pub(crate) async fn transfer_leader(
-    context: &Context,
-    request: &Request,
-) -> Result<Response, Error> {
-    check_scope(context.settings(), &request.params)?;
+/// Transfers the leadership to another server.
+async fn transfer_leader(context: &Context, request: &Request) -> Result<Response, Error> {
+    check_scope(&request.params)?;
     let id = match request.params.non_empty("id") {
         None => None,
         Some(text) => Some(
@@ -113,9 +147,9 @@ pub(crate) async fn transfer_leader(
     Ok(context.json(&request.params, &Transferred { success: true }))
 }
 
-/// `PUT /v1/operator/raft/verify`: compares the state of all servers, and has them verify their files.
-pub(crate) async fn verify(context: &Context, request: &Request) -> Result<Response, Error> {
-    check_scope(context.settings(), &request.params)?;
+/// Compares the state of all servers, and has them verify their files.
+async fn verify(context: &Context, request: &Request) -> Result<Response, Error> {
+    check_scope(&request.params)?;
     let report = context.node().verify_state().await?;
 
     // Do not fail on an error here, for example from an older leader: the state comparison is useful on its own.

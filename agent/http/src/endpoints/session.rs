@@ -7,8 +7,10 @@ use serde_json::Value;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::catalog::{named, unexpected};
-use crate::blocking::{check_scope, read};
+use super::catalog::unexpected;
+use crate::blocking::{check_scope, read_untyped};
+use crate::endpoint::Permission::CheckedByServer;
+use crate::endpoint::{Endpoint, OtherParams, Selection, endpoint};
 use crate::error::Error;
 use crate::json;
 use crate::request::Request;
@@ -16,6 +18,18 @@ use crate::response::Response;
 use crate::{Context, Settings};
 use agent_state::{Answer, Behavior, Command, Outcome, Query, SERF_HEALTH, ServiceCheck, Session};
 use agent_types::duration;
+
+pub(crate) const ENDPOINTS: &[Endpoint] = &[
+    endpoint!(PUT, "/v1/session/create", CheckedByServer, create),
+    endpoint!(PUT, "/v1/session/destroy/", CheckedByServer, destroy),
+    // Refusing a renewal for a parameter would lose a lock.
+    endpoint!(PUT, "/v1/session/renew/", CheckedByServer, renew).other_params(OtherParams::Ignored),
+    endpoint!(GET, "/v1/session/info/", CheckedByServer, info)
+        .blocks_on(Selection::ByFilterOrToken),
+    endpoint!(GET, "/v1/session/node/", CheckedByServer, list_of_node)
+        .blocks_on(Selection::ByFilterOrToken),
+    endpoint!(GET, "/v1/session/list", CheckedByServer, list).blocks_on(Selection::ByFilterOrToken),
+];
 
 /// The default lock delay: how long keys refuse new locks after their session was invalidated.
 const LOCK_DELAY: Duration = Duration::from_secs(15);
@@ -40,10 +54,9 @@ pub(crate) fn parse_id(text: &str) -> Option<Uuid> {
     Uuid::try_parse(text).ok()
 }
 
-/// `PUT /v1/session/create`.
-pub(crate) async fn create(context: &Context, mut request: Request) -> Result<Response, Error> {
+async fn create(context: &Context, request: &Request) -> Result<Response, Error> {
     let settings = context.settings();
-    check_scope(settings, &request.params)?;
+    check_scope(&request.params)?;
     let body = request.json_body(settings).await?;
     let body: Creation = if body.is_empty() {
         Creation::default()
@@ -60,7 +73,7 @@ pub(crate) async fn create(context: &Context, mut request: Request) -> Result<Re
 
     let session = body.into_session(settings, context.random().uuid())?;
     let session = Command::SessionCreate(Box::new(session));
-    let id = match context.propose(session).await? {
+    let id = match context.write(session).await? {
         Outcome::SessionId(id) => id,
         Outcome::Error { text, .. } => {
             return Err(Error::internal(format!("apply failed: {text}")));
@@ -77,29 +90,20 @@ pub(crate) async fn create(context: &Context, mut request: Request) -> Result<Re
     Ok(context.json(&request.params, &Created { id }))
 }
 
-/// `PUT /v1/session/destroy/ID`.
-pub(crate) async fn destroy(
-    context: &Context,
-    request: &Request,
-    id: String,
-) -> Result<Response, Error> {
-    check_scope(context.settings(), &request.params)?;
+async fn destroy(context: &Context, request: &Request) -> Result<Response, Error> {
+    check_scope(&request.params)?;
     // Treat a malformed ID like an unknown session: the request succeeds.
-    if let Some(id) = parse_id(&named(id, "Missing session")?) {
+    if let Some(id) = parse_id(&request.name("Missing session")?) {
         context.apply(Command::SessionDestroy { id }).await?;
     }
     Ok(context.json(&request.params, &true))
 }
 
-/// `PUT /v1/session/renew/ID`: restarts the session's TTL.
-pub(crate) async fn renew(
-    context: &Context,
-    request: &Request,
-    id: String,
-) -> Result<Response, Error> {
-    let text = named(id, "Missing session")?;
+/// Restarts the session's TTL.
+async fn renew(context: &Context, request: &Request) -> Result<Response, Error> {
+    let text = request.name("Missing session")?;
     let unknown = || Error::not_found(format!("Session id '{text}' not found"));
-    check_scope(context.settings(), &request.params)?;
+    check_scope(&request.params)?;
     let id = parse_id(&text).ok_or_else(unknown)?;
     let started = Instant::now();
     let session = context.node().renew_session(id).await?;
@@ -109,35 +113,26 @@ pub(crate) async fn renew(
     Ok(context.json(&request.params, &[session]))
 }
 
-/// `GET /v1/session/info/ID`: a list with the session, or an empty list.
-pub(crate) async fn info(
-    context: &Context,
-    request: &Request,
-    id: String,
-) -> Result<Response, Error> {
-    let text = named(id, "Missing session")?;
+/// A list with the session, or an empty list.
+async fn info(context: &Context, request: &Request) -> Result<Response, Error> {
+    let text = request.name("Missing session")?;
     // A malformed ID becomes the nil UUID, which no session has, so it gets the same headers as an unknown session.
     let id = parse_id(&text).unwrap_or_default();
     list_of(context, request, Query::Session { id }).await
 }
 
-/// `GET /v1/session/list`.
-pub(crate) async fn list(context: &Context, request: &Request) -> Result<Response, Error> {
+async fn list(context: &Context, request: &Request) -> Result<Response, Error> {
     list_of(context, request, Query::Sessions).await
 }
 
-/// `GET /v1/session/node/NAME`: the sessions of a node.
-pub(crate) async fn list_of_node(
-    context: &Context,
-    request: &Request,
-    name: String,
-) -> Result<Response, Error> {
-    let node = named(name, "Missing node name")?;
+/// The sessions of a node.
+async fn list_of_node(context: &Context, request: &Request) -> Result<Response, Error> {
+    let node = request.name("Missing node name")?;
     list_of(context, request, Query::NodeSessions { node }).await
 }
 
 async fn list_of(context: &Context, request: &Request, query: Query) -> Result<Response, Error> {
-    let (answer, headers) = read(context, &request.params, query).await?;
+    let (answer, headers) = read_untyped(context, &request.params, query).await?;
     let sessions = match answer {
         Answer::Sessions(sessions) => sessions,
         Answer::Session(session) => session.into_iter().collect(),

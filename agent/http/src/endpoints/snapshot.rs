@@ -11,9 +11,12 @@ use tokio::time::timeout;
 
 use crate::Context;
 use crate::blocking::{check_scope, reply_now, set_leader_headers};
+use crate::endpoint::Permission::Agent;
+use crate::endpoint::{Endpoint, Limit, RemoteCheck, endpoint};
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::{Body, Response, Value, empty};
+use agent_acl::{Access, Resource};
 use agent_client::archive;
 use agent_consul_snapshot::{unwrap_own, wrap};
 use agent_data_dir::consul_snapshot::{self, RestoreReport};
@@ -25,6 +28,28 @@ use agent_state::{
     AclToken, Answer, Command, Feature, Query, RESTORE_PART_BYTES, RestoreCommand, Store,
 };
 use indexes::{Position, floor_above_running, index_floor};
+
+pub(crate) const ENDPOINTS: &[Endpoint] = &[
+    // A snapshot holds every key and every token. The permission is checked before a body of any size is read.
+    endpoint!(
+        GET,
+        "/v1/snapshot",
+        Agent(Resource::Acl, Access::Write),
+        save
+    )
+    .params(&["format", "index-above"])
+    .remote_check(RemoteCheck::ByServer)
+    .limit(Limit::Exempt),
+    endpoint!(
+        PUT,
+        "/v1/snapshot",
+        Agent(Resource::Acl, Access::Write),
+        put
+    )
+    .params(&["format", "index-above"])
+    .remote_check(RemoteCheck::AclRead)
+    .limit(Limit::Exempt),
+];
 
 /// Maximum value of `?index-above`. No cluster gets there by writing, and it leaves room for later restores to raise the indexes.
 const INDEX_ABOVE_MAX: u64 = agent_state::INDEX_MAX / 16;
@@ -67,17 +92,18 @@ struct Checked {
     report: Option<RestoreReport>,
 }
 
-/// `/v1/snapshot`: saves or restores a snapshot.
-pub(crate) async fn handle(context: &Context, request: Request) -> Result<Response, Error> {
-    check_scope(context.settings(), &request.params)?;
-    match request.method.as_str() {
-        "PUT" if request.params.has("index-above") => raise_indexes(context, &request).await,
-        "PUT" => restore(context, request).await,
-        _ => save(context, &request).await,
+/// Restores a snapshot. With `?index-above=`, only raises the indexes.
+async fn put(context: &Context, request: &Request) -> Result<Response, Error> {
+    check_scope(&request.params)?;
+    if request.params.has("index-above") {
+        raise_indexes(context, request).await
+    } else {
+        restore(context, request).await
     }
 }
 
 async fn save(context: &Context, request: &Request) -> Result<Response, Error> {
+    check_scope(&request.params)?;
     let is_wrapped = match request.params.non_empty("format") {
         None | Some("plain") => false,
         Some("consul") => true,
@@ -169,9 +195,9 @@ async fn raise_indexes(context: &Context, request: &Request) -> Result<Response,
 
 /// Restores a snapshot in this project's format or Consul's. The whole archive is validated first, so that an invalid one never
 /// reaches the Raft log.
-async fn restore(context: &Context, mut request: Request) -> Result<Response, Error> {
+async fn restore(context: &Context, request: &Request) -> Result<Response, Error> {
     // Read the index first, so that an unknown datacenter is reported before a large archive is received or validated.
-    let index = state_index(context, &request).await?;
+    let index = state_index(context, request).await?;
     let bytes_max = current_snapshot_bytes_max();
     let body = request.body_within(bytes_max, None, ARRIVAL_TIME_MAX);
     let body = body.await.map_err(|error| match error.status {

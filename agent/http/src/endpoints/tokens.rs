@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 use super::unsupported;
 use crate::Context;
 use crate::blocking::check_scope;
+use crate::endpoint::Permission::{CheckedByServer, Host};
+use crate::endpoint::{Datacenter, Endpoint, Limit, OtherParams, endpoint};
 use crate::error::Error;
 use crate::json;
 use crate::request::Request;
@@ -13,26 +15,43 @@ use crate::response::{Response, empty};
 use agent_acl::{Access, Permissions, Resource};
 use agent_node::TokenUse;
 
+pub(crate) const ENDPOINTS: &[Endpoint] = &[
+    // Any caller may ask what its own token allows. The handler resolves the token in the request's datacenter.
+    endpoint!(
+        POST,
+        "/v1/internal/acl/authorize",
+        CheckedByServer,
+        authorize
+    )
+    .other_params(OtherParams::Ignored)
+    .limit(Limit::Exempt),
+    endpoint!(
+        PUT,
+        "/v1/agent/token/",
+        Host(Resource::Agent, Access::Write),
+        set_agent_token
+    )
+    .datacenter(Datacenter::Own)
+    .limit(Limit::Exempt),
+];
+
 /// Maximum number of authorizations in one request. Consul's value.
 const AUTHORIZATIONS_MAX: usize = 64;
 
-/// `PUT /v1/agent/token/NAME`: replaces one of the agent's own tokens.
-pub(crate) async fn set_agent_token(
-    context: &Context,
-    mut request: Request,
-    name: String,
-) -> Result<Response, Error> {
+/// Replaces one of the agent's own tokens.
+async fn set_agent_token(context: &Context, request: &Request) -> Result<Response, Error> {
     #[derive(Deserialize, Default)]
     #[serde(default)]
     struct Body {
         token: String,
     }
+    let name = request.rest();
     if !context.settings().acl {
         return Err(unsupported::acl_disabled());
     }
-    check_scope(context.settings(), &request.params)?;
+    check_scope(&request.params)?;
 
-    let of = TokenUse::parse(&name);
+    let of = TokenUse::parse(name);
     let of = of.ok_or_else(|| Error::not_found(format!("Token {name:?} is unknown")))?;
     if of == TokenUse::AgentRecovery {
         // The recovery token can read all nodes, so setting it must be authorized by the servers' policy.
@@ -72,13 +91,13 @@ struct AuthorizeResponse {
     allow: bool,
 }
 
-/// `POST /v1/internal/acl/authorize`: whether the request's token allows each of these accesses.
-pub(crate) async fn authorize(context: &Context, mut request: Request) -> Result<Response, Error> {
+/// Whether the request's token allows each of these accesses.
+async fn authorize(context: &Context, request: &Request) -> Result<Response, Error> {
     if !context.settings().acl {
         return Err(unsupported::acl_disabled());
     }
     let permissions = context.node().permissions_in_datacenter().await?;
-    check_scope(context.settings(), &request.params)?;
+    check_scope(&request.params)?;
     let body = request.json_body(context.settings()).await?;
     let questions: Vec<AuthorizeRequest> = json::decode_strict(&body, &[])?;
     if questions.len() > AUTHORIZATIONS_MAX {

@@ -14,8 +14,10 @@ use super::catalog::bodies::{CheckBody, ServiceBody};
 use super::catalog::{external_node, unexpected};
 use super::session::parse_id;
 use crate::blocking::{
-    BodyMeta, check_scope, mark_filtered, read_now, reply_now, set_leader_headers,
+    BodyMeta, check_scope, mark_filtered, read_now_untyped, reply_now, set_leader_headers,
 };
+use crate::endpoint::Permission::CheckedByServer;
+use crate::endpoint::{Endpoint, endpoint};
 use crate::error::Error;
 use crate::json;
 use crate::key_slashes::{self, Action, Extent};
@@ -30,13 +32,23 @@ use agent_state::{
 use agent_types::go_base64;
 use op_error::OpError;
 
+pub(crate) const ENDPOINTS: &[Endpoint] = &[endpoint!(PUT, "/v1/txn", CheckedByServer, handle)
+    .params(&[
+        "stale",
+        "consistent",
+        "cached",
+        "max_stale",
+        "leader",
+        "exact",
+    ])];
+
 /// Maximum number of operations in one transaction.
 const OPS_MAX: usize = 128;
 
-/// `PUT /v1/txn`: proposes a transaction to Raft, or reads if it changes nothing.
-pub(crate) async fn handle(context: &Context, mut request: Request) -> Result<Response, Error> {
+/// Proposes a transaction to Raft, or reads if it changes nothing.
+async fn handle(context: &Context, request: &Request) -> Result<Response, Error> {
     let settings = context.settings();
-    check_scope(settings, &request.params)?;
+    check_scope(&request.params)?;
     let value_max = settings.kv_max_value_size;
     let limit = settings.txn_max_req_len.max(value_max);
     let body = request.body(limit, Some("txn_max_req_len")).await?;
@@ -51,7 +63,7 @@ pub(crate) async fn handle(context: &Context, mut request: Request) -> Result<Re
             let query = Query::NodeServices {
                 node: node.id.clone(),
             };
-            node.node = match Box::pin(read_now(context, &request.params, query)).await? {
+            node.node = match Box::pin(read_now_untyped(context, &request.params, query)).await? {
                 Answer::NodeServices(Some(found)) => found.node.node.clone(),
                 _ => node.id.clone(),
             };
@@ -67,7 +79,7 @@ pub(crate) async fn handle(context: &Context, mut request: Request) -> Result<Re
     }
 
     let ops = check_ops(ops, context.datacenter(), settings);
-    run(context, &request, ops).await
+    run(context, request, ops).await
 }
 
 fn decode(body: &[u8]) -> Result<Vec<OpBody>, json::DecodeError> {
@@ -96,7 +108,7 @@ async fn run(
     }
     let ops: Vec<TxnOp> = ops.into_iter().flatten().collect();
     if ops.iter().all(TxnOp::is_read) {
-        return read(context, request, ops).await;
+        return read_untyped(context, request, ops).await;
     }
     match external_node::transact(context, ops).await? {
         Outcome::Txn(results) => Ok(done(context, request, &results, None)),
@@ -130,7 +142,7 @@ async fn invalid(
     }
 
     if !valid.is_empty() {
-        let answer = read_now(context, &request.params, Query::Txn(valid)).await?;
+        let answer = read_now_untyped(context, &request.params, Query::Txn(valid)).await?;
         let Answer::Txn(answer) = answer else {
             return Err(unexpected());
         };
@@ -144,7 +156,11 @@ async fn invalid(
 }
 
 /// Runs a read-only transaction. The response has no index header.
-async fn read(context: &Context, request: &Request, ops: Vec<TxnOp>) -> Result<Response, Error> {
+async fn read_untyped(
+    context: &Context,
+    request: &Request,
+    ops: Vec<TxnOp>,
+) -> Result<Response, Error> {
     let (reply, _) = reply_now(context, &request.params, Query::Txn(ops)).await?;
     let meta = BodyMeta::of(context, &reply, "");
     let mut response = match &reply.answer {

@@ -2,23 +2,22 @@
 
 use std::collections::BTreeMap;
 
-use futures::future::ready;
 use hyper::StatusCode;
 use serde::Serialize;
 use uuid::Uuid;
 
-use super::catalog::{named, unexpected};
 use crate::Context;
-use crate::blocking::Headers;
+use crate::endpoint::Permission::{Agent, CheckedByServer};
+use crate::endpoint::{Endpoint, RemoteCheck, endpoint};
 use crate::error::Error;
-use crate::render::{Shape, read_and_render};
+use crate::render::{self, Shape};
 use crate::request::{Params, Request};
-use crate::response::empty;
+use crate::response::{Response, empty};
 use crate::result_filter::ResultFilter;
-use crate::server::ResponseFuture;
+use agent_acl::{Access, Resource};
 use agent_state::filter::schema;
 use agent_state::views::NodeInfoView;
-use agent_state::{Answer, CheckStatus, NodeInfo, Query};
+use agent_state::{CheckStatus, NodeInfo, queries};
 
 pub(crate) mod cluster;
 mod instances;
@@ -27,70 +26,62 @@ mod summary;
 pub(crate) mod syntax;
 pub(crate) mod topology;
 
-/// `GET /v1/internal/ui/nodes`: all nodes with their services and checks. `?summary` omits services and their checks, and
-/// `?release` adds each agent's own version as `Release`. Consul has neither parameter.
-pub(crate) fn nodes(context: &Context, request: Request) -> ResponseFuture<'_> {
-    let params = request.params;
-    let parsed = ResultFilter::from_params(&params, &schema::NODE_INFO)
-        .map(|filter| (Query::NodeInfos { node: None }, filter));
-    read_and_render(context, params, parsed, None, show_nodes)
-}
+pub(crate) const ENDPOINTS: &[Endpoint] = &[
+    endpoint!(GET, "/v1/internal/ui/nodes", CheckedByServer, nodes)
+        .params(&["filter", "summary", "release"])
+        .blocks(),
+    endpoint!(GET, "/v1/internal/ui/node/", CheckedByServer, node)
+        .params(&["release"])
+        .blocks(),
+    endpoint!(
+        GET,
+        "/v1/internal/ui/catalog-overview",
+        Agent(Resource::Operator, Access::Read),
+        overview
+    )
+    .blocks()
+    .remote_check(RemoteCheck::OperatorRead),
+];
 
-fn show_nodes(
-    context: &Context,
-    params: Params,
-    filter: ResultFilter,
-    answer: Answer,
-    headers: Headers,
-) -> ResponseFuture<'_> {
-    let shown = infos(answer).map(|infos| {
-        let versions = Versions::of(context, &params);
-        let response = if params.has("summary") {
-            // Apply the filter before summarizing, so that it can match fields that the summary omits.
-            context.catalog_list(&params, ResultFilter::default(), infos, move |info, out| {
+/// All nodes with their services and checks. `?summary` omits services and their checks, and
+/// `?release` adds each agent's own version as `Release`. Consul has neither parameter.
+async fn nodes(context: &Context, request: &Request) -> Result<Response, Error> {
+    let params = &request.params;
+    let filter = ResultFilter::from_params(params, &schema::NODE_INFO)?;
+    let query = queries::node_infos(None);
+    render::list(context, params, &query, None, async |infos| {
+        let versions = Versions::of(context, params);
+        if !params.has("summary") {
+            return Ok(
+                context.catalog_list(params, filter, infos, move |info, out| {
+                    out.push(&view(info, &versions))
+                }),
+            );
+        }
+        // Apply the filter before summarizing, so that it can match fields that the summary omits.
+        Ok(
+            context.catalog_list(params, ResultFilter::default(), infos, move |info, out| {
                 let whole = view(info, &versions);
                 if filter.matches(&whole) {
                     out.push(&whole.summary());
                 }
-            })
-        } else {
-            context.catalog_list(&params, filter, infos, move |info, out| {
-                out.push(&view(info, &versions))
-            })
-        };
-        headers.add_to(response)
-    });
-    Box::pin(ready(shown))
+            }),
+        )
+    })
+    .await
 }
 
-/// `GET /v1/internal/ui/node/NAME`: a node with its services and checks.
-pub(crate) fn node(context: &Context, request: Request, name: String) -> ResponseFuture<'_> {
-    let parsed =
-        named(name, "Missing node name").map(|node| (Query::NodeInfos { node: Some(node) }, ()));
-    read_and_render(context, request.params, parsed, None, show_node)
-}
-
-fn show_node(
-    context: &Context,
-    params: Params,
-    (): (),
-    answer: Answer,
-    headers: Headers,
-) -> ResponseFuture<'_> {
-    let shown = infos(answer).map(|infos| {
-        headers.add_to(match infos.first() {
-            Some(info) => context.json(&params, &view(info, &Versions::of(context, &params))),
+/// A node with its services and checks.
+async fn node(context: &Context, request: &Request) -> Result<Response, Error> {
+    let params = &request.params;
+    let query = queries::node_infos(Some(request.name("Missing node name")?));
+    render::list(context, params, &query, None, async |infos| {
+        Ok(match infos.first() {
+            Some(info) => context.json(params, &view(info, &Versions::of(context, params))),
             None => empty(StatusCode::NOT_FOUND),
         })
-    });
-    Box::pin(ready(shown))
-}
-
-fn infos(answer: Answer) -> Result<Vec<NodeInfo>, Error> {
-    match answer {
-        Answer::NodeInfos(infos) => Ok(infos),
-        _ => Err(unexpected()),
-    }
+    })
+    .await
 }
 
 /// The versions of agents, from gossip.
@@ -130,28 +121,18 @@ fn view<'a>(info: &'a NodeInfo, versions: &Versions) -> NodeInfoView<'a> {
     view
 }
 
-/// `GET /v1/internal/ui/catalog-overview`: counts nodes, instances and checks by status.
-pub(crate) fn overview(context: &Context, request: Request) -> ResponseFuture<'_> {
-    let parsed = Ok((Query::NodeInfos { node: None }, ()));
-    read_and_render(
+/// Counts nodes, instances and checks by status.
+async fn overview(context: &Context, request: &Request) -> Result<Response, Error> {
+    let params = &request.params;
+    let query = queries::node_infos(None);
+    render::list(
         context,
-        request.params,
-        parsed,
+        params,
+        &query,
         Some(Shape::Overview),
-        show_overview,
+        async |infos| Ok(context.json(params, &Overview::of(&infos))),
     )
-}
-
-fn show_overview(
-    context: &Context,
-    params: Params,
-    (): (),
-    answer: Answer,
-    headers: Headers,
-) -> ResponseFuture<'_> {
-    let shown =
-        infos(answer).map(|infos| headers.add_to(context.json(&params, &Overview::of(&infos))));
-    Box::pin(ready(shown))
+    .await
 }
 
 /// The response of `/v1/internal/ui/catalog-overview`.

@@ -3,13 +3,76 @@
 
 use std::time::Duration;
 
-use super::catalog::named;
 use crate::Context;
 use crate::blocking::{self, Headers};
+use crate::endpoint::Permission::{Agent, Host, Public};
+use crate::endpoint::{Endpoint, endpoint};
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::{Response, empty, text};
+use agent_acl::{Access, Resource};
 use hyper::StatusCode;
+
+pub(crate) const ENDPOINTS: &[Endpoint] = &[
+    endpoint!(
+        GET,
+        "/v1/peerings",
+        Agent(Resource::Peering, Access::Read),
+        empty_list
+    )
+    .blocks(),
+    endpoint!(
+        POST,
+        "/v1/peering/token",
+        Agent(Resource::Peering, Access::Write),
+        create_peering
+    ),
+    endpoint!(
+        POST,
+        "/v1/peering/establish",
+        Agent(Resource::Peering, Access::Write),
+        create_peering
+    ),
+    endpoint!(
+        GET,
+        "/v1/peering/",
+        Agent(Resource::Peering, Access::Read),
+        peering
+    )
+    .blocks(),
+    endpoint!(
+        DELETE,
+        "/v1/peering/",
+        Agent(Resource::Peering, Access::Write),
+        delete_peering
+    ),
+    endpoint!(
+        GET,
+        "/v1/imported-services",
+        Agent(Resource::Peering, Access::Read),
+        empty_list
+    )
+    .params(&["peer"])
+    .blocks(),
+    endpoint!(
+        GET,
+        "/v1/internal/ui/exported-services",
+        Agent(Resource::Peering, Access::Read),
+        empty_list
+    )
+    .params(&["peer"])
+    .blocks(),
+    endpoint!(GET, "/v1/internal/ui/metrics-proxy/", Public, metrics_proxy).blocks(),
+    endpoint!(
+        GET,
+        "/debug/pprof/",
+        Host(Resource::Operator, Access::Read),
+        profile
+    )
+    .blocks(),
+];
+
+const MISSING_NAME: &str = "Must specify a name to fetch.";
 
 /// The error of every ACL and token route while ACLs are disabled.
 pub(crate) fn acl_disabled() -> Error {
@@ -20,7 +83,7 @@ pub(crate) fn acl_disabled() -> Error {
 }
 
 /// `/v1/peerings` and the lists of services of peers. They never change, so a blocking query waits for its timeout.
-pub(crate) async fn empty_list(context: &Context, request: &Request) -> Result<Response, Error> {
+async fn empty_list(context: &Context, request: &Request) -> Result<Response, Error> {
     let options = blocking::options(context.settings(), context.random(), &request.params)?;
     let waited = tokio::time::sleep(options.wait);
     // A shutdown ends the wait with the same answer.
@@ -29,39 +92,42 @@ pub(crate) async fn empty_list(context: &Context, request: &Request) -> Result<R
     Ok(headers.add_to(context.json::<[(); 0]>(&request.params, &[])))
 }
 
-/// `/v1/peering/NAME`: no peering exists.
-pub(crate) fn peering(request: &Request, name: String) -> Result<Response, Error> {
-    let name = named(name, "Must specify a name to fetch.")?;
-    match request.method.as_str() {
-        // Deletes are idempotent.
-        "DELETE" => Ok(empty(StatusCode::OK)),
-        _ => Err(Error::not_found(format!("Peering not found for {name:?}"))),
-    }
+/// No peering exists.
+async fn peering(_: &Context, request: &Request) -> Result<Response, Error> {
+    let name = request.name(MISSING_NAME)?;
+    Err(Error::not_found(format!("Peering not found for {name:?}")))
 }
 
-/// The error of requests that would create a peering, with the text of a Consul server whose peering is disabled.
-pub(crate) fn peering_disabled() -> Error {
-    Error::internal(
+/// Deletes are idempotent.
+async fn delete_peering(_: &Context, request: &Request) -> Result<Response, Error> {
+    request.name(MISSING_NAME)?;
+    Ok(empty(StatusCode::OK))
+}
+
+/// Refuses to create a peering, with the text of a Consul server whose peering is disabled.
+async fn create_peering(_: &Context, _: &Request) -> Result<Response, Error> {
+    Err(Error::internal(
         "rpc error: code = FailedPrecondition desc = peering must be enabled to use this endpoint: this agent has no cluster peering",
-    )
+    ))
 }
 
-/// The error of `/v1/internal/ui/metrics-proxy/`, through which Consul's web interface queries Prometheus.
-pub(crate) fn no_metrics_proxy(context: &Context) -> Error {
-    Error::not_found(if context.settings().ui.enabled {
+/// Refuses the proxy through which Consul's web interface queries Prometheus.
+async fn metrics_proxy(context: &Context, _: &Request) -> Result<Response, Error> {
+    Err(Error::not_found(if context.settings().ui.enabled {
         "Metrics proxy is not enabled"
     } else {
         "UI is not enabled"
-    })
+    }))
 }
 
-/// `/debug/pprof/`: profiles of the Go runtime, which this program does not have.
-pub(crate) fn profile(context: &Context, name: &str) -> Result<Response, Error> {
+/// Profiles of the Go runtime, which this program does not have.
+async fn profile(context: &Context, request: &Request) -> Result<Response, Error> {
     if !context.settings().enable_debug {
         return Err(Error::not_found(
             "Invalid URL path: not a recognized HTTP API endpoint",
         ));
     }
+    let name = request.rest();
     match name {
         "" => Ok(text(
             StatusCode::OK,

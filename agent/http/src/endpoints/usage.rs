@@ -8,12 +8,30 @@ use serde::Serialize;
 use super::catalog::unexpected;
 use crate::Context;
 use crate::blocking::{BodyMeta, Read, reply_now};
+use crate::endpoint::Permission::{Agent, CheckedByServer};
+use crate::endpoint::{Endpoint, Limit, RemoteCheck, endpoint};
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::{Response, Value};
-use crate::server::route::{Operator, Route};
+use agent_acl::{Access, Resource};
 use agent_node::Reply;
 use agent_state::{Answer, NodeInfo, Query, Service};
+
+pub(crate) const ENDPOINTS: &[Endpoint] = &[
+    endpoint!(
+        GET,
+        "/v1/operator/usage",
+        Agent(Resource::Operator, Access::Read),
+        usage
+    )
+    .params(&["global"])
+    .blocks()
+    .remote_check(RemoteCheck::OperatorRead),
+    endpoint!(GET, "/v1/operator/usage/state", CheckedByServer, state).limit(Limit::Exempt),
+    endpoint!(GET, "/v1/operator/top", CheckedByServer, top)
+        .params(&["local"])
+        .limit(Limit::Exempt),
+];
 
 /// The service kinds that are counted separately, with Consul's names.
 const KINDS: [&str; 5] = [
@@ -45,14 +63,14 @@ struct Usage<'a> {
     meta: BodyMeta,
 }
 
-/// `GET /v1/operator/usage/state`: the size of the state, its quota and its largest parts.
-pub(crate) async fn state(context: &Context, request: &Request) -> Result<Response, Error> {
+/// The size of the state, its quota and its largest parts.
+async fn state(context: &Context, request: &Request) -> Result<Response, Error> {
     let usage = context.node().state_usage(true).await?;
     Ok(context.json(&request.params, &usage))
 }
 
-/// `GET /v1/operator/top`: the requests of the last minute, in the datacenter or with `?local` at this agent.
-pub(crate) async fn top(context: &Context, request: &Request) -> Result<Response, Error> {
+/// The requests of the last minute, in the datacenter or with `?local` at this agent.
+async fn top(context: &Context, request: &Request) -> Result<Response, Error> {
     let is_local = request.params.switch("local")?;
     if is_local && context.is_remote_datacenter() {
         return Err(Error::bad_request(
@@ -64,7 +82,7 @@ pub(crate) async fn top(context: &Context, request: &Request) -> Result<Response
 }
 
 /// Counts nodes and services, with `?global` those of every datacenter that answers.
-pub(crate) async fn usage(context: &Context, request: &Request) -> Result<Response, Error> {
+async fn usage(context: &Context, request: &Request) -> Result<Response, Error> {
     let params = &request.params;
     let query = Query::NodeInfos { node: None };
     let read = Read::new(context, params, &query)?;
@@ -86,9 +104,7 @@ pub(crate) async fn usage(context: &Context, request: &Request) -> Result<Respon
             if datacenter.name != context.datacenter() {
                 let remote = context.for_datacenter(&datacenter.name);
                 let nodes = async {
-                    remote
-                        .authorize_remotely(Route::Operator(Operator::Usage), "GET")
-                        .await?;
+                    remote.authorize_remotely(RemoteCheck::OperatorRead).await?;
                     reply_now(&remote, params, Query::NodeInfos { node: None }).await
                 };
                 match nodes.await {

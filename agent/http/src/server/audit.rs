@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 use uuid::Uuid;
 
-use super::Context;
+use super::Server;
 use super::http1::{Http1Stream, RequestHead};
 use crate::request::Params;
 use crate::response::Response;
@@ -87,8 +87,8 @@ impl Auditor {
     }
 }
 
-impl Context {
-    /// Like [`Context::respond_unaudited`], but writes audit records.
+impl Server {
+    /// Like [`Server::respond_unaudited`], but writes audit records.
     #[cold]
     pub(super) fn respond_audited(
         &self,
@@ -105,11 +105,11 @@ impl Context {
         let params = Params::parse(query);
         let in_header = head.token.as_ref().map_or("", |token| &token.0);
         let token = params.non_empty("token").unwrap_or(in_header).to_owned();
-        let node = self.node.for_audit(&token);
+        let node = self.context.node().for_audit(&token);
         let client = http1.client_headers();
         let operation = Arc::new(Operation {
             auditor: Arc::clone(auditor),
-            started_ms: self.unix_ms(),
+            started_ms: self.context.unix_ms(),
             request: Unredacted {
                 id: auditor.env.random.uuid(),
                 method: head.method.clone(),
@@ -134,7 +134,7 @@ impl Context {
                 }
             }
             let response = self.respond_unaudited(head, http1, from).await;
-            operation.progress.lock().response = Some((self.unix_ms(), response.status));
+            operation.progress.lock().response = Some((self.context.unix_ms(), response.status));
             response
         })
     }

@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::gzip;
 use super::http1::{Framing, Http1Stream, RequestHead, Unread, chunk, encode};
-use crate::Context;
+use crate::Server;
 use crate::list::List;
 use crate::request::BODY_TIMEOUT;
 use crate::response::{self, Body, Response};
@@ -52,18 +52,22 @@ const HEAD_BYTES: usize = 384;
 /// This and other functions on the request path are not `async fn`s, because those store their arguments twice while they wait,
 /// which adds up with ten thousand blocking queries.
 pub(crate) fn serve(
-    server: Arc<Context>,
+    server: Arc<Server>,
     stream: BoxStream,
     from: SocketAddr,
     permit: ConnectionPermit,
 ) -> impl Future<Output = ()> + Send {
-    let tls_changes = server.process().tls_changes();
-    let http1 = Http1Stream::new(stream, server.settings().header_bytes_max, tls_changes);
+    let tls_changes = server.context.process().tls_changes();
+    let http1 = Http1Stream::new(
+        stream,
+        server.context.settings().header_bytes_max,
+        tls_changes,
+    );
     if server.is_audited() {
         http1.keep_client_headers();
     }
     async move {
-        let shutdown = server.shutdown();
+        let shutdown = server.context.shutdown();
         let ended = tokio::select! {
             biased;
             ended = requests(&server, &http1, &from, shutdown) => ended,
@@ -86,7 +90,7 @@ async fn drain_deadline(shutdown: &CancellationToken) {
 }
 
 async fn requests(
-    server: &Context,
+    server: &Server,
     http1: &Http1Stream,
     from: &SocketAddr,
     shutdown: &CancellationToken,
@@ -137,7 +141,7 @@ async fn requests(
         }
 
         let must_end =
-            !server.keeps_alive() || http1.tls_changes() != server.process().tls_changes();
+            !server.keeps_alive() || http1.tls_changes() != server.context.process().tls_changes();
         let framing = Framing {
             http10,
             keep_alive: asked && !must_end && !(http10 && is_stream(&response)),
@@ -160,7 +164,7 @@ async fn requests(
 
 /// The response to a request; `None` if the client has abandoned it.
 fn answer(
-    server: &Context,
+    server: &Server,
     http1: &Http1Stream,
     head: RequestHead,
     from: SocketAddr,
@@ -180,7 +184,7 @@ fn is_stream(response: &Response) -> bool {
 }
 
 fn send(
-    server: &Context,
+    server: &Server,
     http1: &Http1Stream,
     response: Response,
     framing: Framing,
@@ -190,8 +194,8 @@ fn send(
         Body::List(_) | Body::Stream(_) => 0,
     };
     let mut out = Vec::with_capacity(HEAD_BYTES + body);
-    let more = &server.settings().response_headers;
-    with_date(server.unix_ms(), |date| {
+    let more = &server.context.settings().response_headers;
+    with_date(server.context.unix_ms(), |date| {
         encode(&response, framing, date, more, &mut out);
     });
     let compressed = gzip::is_packed(&response);

@@ -1,94 +1,50 @@
 //! `?dc=`: forwards requests to other datacenters.
 
-use super::route::{Catalog, Connect, Coordinate, Event, Operator, Route, Tokens};
-use super::{Context, ResponseFuture};
-use crate::Settings;
+use crate::endpoint::{Datacenter, Endpoint, RemoteCheck};
 use crate::error::Error;
 use crate::request::{Params, Request};
+use crate::response::Response;
+use crate::{Context, Settings};
 use agent_node as node;
 
 /// Where to handle a request that is not simply for the local datacenter.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Destination {
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Destination<'a> {
     /// In the named remote datacenter.
-    Remote(String),
+    Remote(&'a str),
     /// In the primary datacenter, which may be this one.
     Primary,
-    /// On this agent, because the route concerns the agent itself. The named datacenter must exist.
-    Local(String),
+    /// On this agent, because the endpoint concerns the agent itself. The named datacenter must exist.
+    Local(&'a str),
 }
 
-/// Converts `?datacenter=` to `?dc=`. As in Consul, the alias takes precedence. Routes about this agent or about all datacenters
-/// ignore it.
-pub(super) fn apply_alias(route: Route, params: &mut Params) {
+/// Converts `?datacenter=` to `?dc=`. As in Consul, the alias takes precedence.
+pub(super) fn apply_alias(endpoint: &Endpoint, params: &mut Params) {
     if let Some(name) = params.non_empty("datacenter").map(str::to_ascii_lowercase)
         && !matches!(
-            route,
-            Route::Connect(Connect::Authorize) | Route::Operator(Operator::Keyring)
+            endpoint.datacenter,
+            Datacenter::RequestedByDc | Datacenter::Own
         )
-        && !is_about_agent(route)
     {
-        params.put_first("dc", &name);
+        params.set("dc", &name);
     }
-}
-
-fn is_about_agent(route: Route) -> bool {
-    matches!(
-        route,
-        Route::Agent(_)
-            | Route::Local(_)
-            | Route::Tokens(Tokens::SetAgentToken)
-            | Route::Event(Event::List)
-            | Route::Catalog(Catalog::Datacenters)
-            | Route::Coordinate(Coordinate::Datacenters)
-    )
 }
 
 /// Where a request is handled; `None` for this datacenter. Pure.
-///
-/// `requested` is the value of `?dc=`.
-pub(crate) fn destination(
+pub(super) fn destination<'a>(
     settings: &Settings,
-    route: Route,
-    method: &str,
-    requested: Option<&str>,
-) -> Option<Destination> {
-    let requested = requested.unwrap_or(&settings.datacenter);
-    let is_read = matches!(method, "GET" | "HEAD");
-    if is_about_agent(route) && requested != settings.datacenter {
-        return Some(Destination::Local(requested.to_owned()));
-    }
-
-    match route {
-        // Config entries, and intentions, which are part of them, are always written in the primary datacenter. The
-        // others replicate them from there.
-        Route::Config(_) | Route::Connect(Connect::Intentions | Connect::Intention) if !is_read => {
-            Some(Destination::Primary)
+    endpoint: &Endpoint,
+    params: &'a Params,
+) -> Option<Destination<'a>> {
+    let other = params
+        .non_empty("dc")
+        .filter(|dc| *dc != settings.datacenter);
+    match endpoint.datacenter {
+        Datacenter::Requested | Datacenter::RequestedByDc | Datacenter::AclSource => {
+            other.map(Destination::Remote)
         }
-        Route::Kv
-        | Route::Snapshot
-        | Route::Txn
-        | Route::History(_)
-        | Route::Undo(_)
-        | Route::Status(_)
-        | Route::Agent(_)
-        | Route::Local(_)
-        | Route::Catalog(_)
-        | Route::Health(_)
-        | Route::Session(_)
-        | Route::Operator(_)
-        | Route::Query(_)
-        | Route::Coordinate(_)
-        | Route::Config(_)
-        | Route::Connect(_)
-        | Route::Event(_)
-        | Route::Mesh(_)
-        | Route::Ui(_)
-        | Route::Acl(_)
-        | Route::Tokens(_)
-        | Route::Unsupported(_) => {
-            (requested != settings.datacenter).then(|| Destination::Remote(requested.to_owned()))
-        }
+        Datacenter::Own => other.map(Destination::Local),
+        Datacenter::Primary => Some(Destination::Primary),
     }
 }
 
@@ -108,122 +64,97 @@ impl Context {
         Ok(settings.primary_datacenter.clone())
     }
 
-    /// Dispatches a request to its [`Destination`].
-    pub(crate) fn dispatch_to(
+    /// Runs the handler at a [`Destination`].
+    pub(super) async fn call_at(
         &self,
-        to: Destination,
-        route: Route,
-        request: Request,
-        rest: String,
-    ) -> ResponseFuture<'_> {
-        Box::pin(async move {
-            match to {
-                Destination::Remote(datacenter) => {
-                    let remote = self.for_datacenter(&datacenter);
-                    let method = request.method.clone();
-                    let may_wait = method == "GET" && request.params.has("index");
-                    // Boxed, to keep the future of a blocking query small.
-                    Box::pin(remote.authorize_remotely(route, method.as_str())).await?;
-                    let response = remote.dispatch(route, request, rest).await?;
-                    if may_wait {
-                        Box::pin(remote.authorize_remotely(route, "GET")).await?;
-                    }
-                    Ok(response)
-                }
-                Destination::Primary => {
-                    let primary = self.for_datacenter(&self.confirmed_primary().await?);
-                    primary.dispatch(route, request, rest).await
-                }
-                Destination::Local(datacenter) => {
-                    let known = self.node().datacenters().await?;
-                    if !known.iter().any(|candidate| candidate.name == datacenter) {
-                        return Err(Error::from(node::Error::NoPath));
-                    }
-                    self.dispatch(route, request, rest).await
+        endpoint: &Endpoint,
+        request: &Request,
+        to: Destination<'_>,
+    ) -> Result<Response, Error> {
+        match to {
+            Destination::Remote(datacenter) => {
+                let remote = self.for_datacenter(datacenter);
+                match endpoint.remote_check {
+                    Some(check) => Box::pin(remote.call_checked(endpoint, request, check)).await,
+                    None => remote.call(endpoint, request).await,
                 }
             }
-        })
+            Destination::Primary => {
+                let primary = self.for_datacenter(&self.confirmed_primary().await?);
+                primary.call(endpoint, request).await
+            }
+            Destination::Local(datacenter) => {
+                let known = self.node().datacenters().await?;
+                if !known.iter().any(|candidate| candidate.name == datacenter) {
+                    return Err(Error::from(node::Error::NoPath));
+                }
+                self.call(endpoint, request).await
+            }
+        }
+    }
+
+    /// Runs the handler in another datacenter, which checks the token first, and again after a wait.
+    async fn call_checked(
+        &self,
+        endpoint: &Endpoint,
+        request: &Request,
+        check: RemoteCheck,
+    ) -> Result<Response, Error> {
+        self.authorize_remotely(check).await?;
+        let response = self.call(endpoint, request).await?;
+        if endpoint.is_get() && request.params.has("index") {
+            self.authorize_remotely(check).await?;
+        }
+        Ok(response)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::route::{Agent, Config};
     use super::*;
+    use crate::endpoint_of;
     use crate::tests::settings;
 
     #[test]
     fn datacenter_parameter_becomes_a_lowercase_dc_except_for_authorize_and_keyring() {
-        for (route, wanted) in [
-            (Route::Txn, Some("dc2")),
-            (Route::Connect(Connect::Authorize), None),
-            (Route::Operator(Operator::Keyring), None),
+        for (method, path, wanted) in [
+            ("PUT", "/v1/txn", Some("dc2")),
+            ("POST", "/v1/agent/connect/authorize", None),
+            ("GET", "/v1/operator/keyring", None),
         ] {
             let mut params = Params::parse("datacenter=DC2");
-            apply_alias(route, &mut params);
-            assert_eq!(params.get("dc"), wanted, "{route:?}");
+            apply_alias(endpoint_of(method, path).unwrap(), &mut params);
+            assert_eq!(params.get("dc"), wanted, "{path}");
         }
-    }
-
-    fn to(route: Route, method: &str, asked: Option<&str>) -> Option<Destination> {
-        destination(&settings(), route, method, asked)
     }
 
     #[test]
     fn requests_are_forwarded_to_the_right_datacenter() {
-        let remote = |dc: &str| Some(Destination::Remote(dc.into()));
-        let own = |dc: &str| Some(Destination::Local(dc.into()));
-        for (route, method, asked, wanted) in [
-            (Route::Kv, "GET", None, None),
-            (Route::Kv, "GET", Some("dc1"), None),
-            (Route::Kv, "PUT", Some("dc2"), remote("dc2")),
-            (Route::Event(Event::Fire), "PUT", Some("dc2"), remote("dc2")),
-            (Route::Event(Event::List), "GET", Some("dc2"), own("dc2")),
-            (
-                Route::Agent(Agent::SelfInfo),
-                "GET",
-                Some("dc2"),
-                own("dc2"),
-            ),
-            (Route::Agent(Agent::SelfInfo), "GET", Some("dc1"), None),
-            (Route::Catalog(Catalog::Datacenters), "GET", None, None),
-            (
-                Route::Config(Config::Entries),
-                "GET",
-                Some("dc2"),
-                remote("dc2"),
-            ),
-            (Route::Config(Config::Entries), "GET", None, None),
-            (
-                Route::Config(Config::Entries),
-                "DELETE",
-                Some("dc2"),
-                Some(Destination::Primary),
-            ),
-            (
-                Route::Config(Config::Apply),
-                "PUT",
-                None,
-                Some(Destination::Primary),
-            ),
-            (
-                Route::Config(Config::Apply),
-                "PUT",
-                Some("dc7"),
-                Some(Destination::Primary),
-            ),
-            (
-                Route::Connect(Connect::Intentions),
-                "POST",
-                None,
-                Some(Destination::Primary),
-            ),
-            (Route::Connect(Connect::Intentions), "GET", None, None),
+        let remote = Some(Destination::Remote("dc2"));
+        let own = Some(Destination::Local("dc2"));
+        let primary = Some(Destination::Primary);
+        for (method, path, query, wanted) in [
+            ("GET", "/v1/kv/", "", None),
+            ("GET", "/v1/kv/", "dc=dc1", None),
+            ("PUT", "/v1/kv/", "dc=dc2", remote),
+            ("PUT", "/v1/event/fire/", "dc=dc2", remote),
+            ("GET", "/v1/event/list", "dc=dc2", own),
+            ("GET", "/v1/agent/self", "dc=dc2", own),
+            ("GET", "/v1/agent/self", "dc=dc1", None),
+            ("GET", "/v1/catalog/datacenters", "", None),
+            ("GET", "/v1/config/", "dc=dc2", remote),
+            ("GET", "/v1/config/", "", None),
+            ("DELETE", "/v1/config/", "dc=dc2", primary),
+            ("PUT", "/v1/config", "", primary),
+            ("PUT", "/v1/config", "dc=dc7", primary),
+            ("POST", "/v1/connect/intentions", "", primary),
+            ("GET", "/v1/connect/intentions", "", None),
         ] {
+            let endpoint = endpoint_of(method, path).unwrap();
             assert_eq!(
-                to(route, method, asked),
+                destination(&settings(), endpoint, &Params::parse(query)),
                 wanted,
-                "{route:?} {method} {asked:?}"
+                "{method} {path}?{query}"
             );
         }
     }

@@ -1,276 +1,216 @@
-//! Calls the handler of a route: one function for each family of routes.
-//!
-//! The matches are exhaustive, so that the compiler reports a route without a handler.
+//! The way of a request to its handler: route it, admit it, check its parameters, authorize it, and choose its datacenter.
 
-use super::route::{
-    Agent, Catalog, Config, Connect, Coordinate, Event, Health, Local, Mesh, Operator, Query,
-    Route, Session, Status, Tokens, Ui, Unsupported,
-};
-use super::{Context, ResponseFuture};
-use crate::endpoints::{
-    acl, agent, autopilot, catalog, config, connect, coordinate, event, health, history,
-    intentions, keyring, kv, local, mesh, query, raft, session, snapshot, status, tokens, txn, ui,
-    unsupported, usage,
-};
+use std::net::SocketAddr;
+
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, ready};
+use hyper::StatusCode;
+use tokio::time::Instant;
+
+use super::datacenter::{self, Destination, destination};
+use super::http1::{Http1Stream, RequestHead};
+use super::route::{PathMatch, ROUTES, match_path, with_single_slashes};
+use super::unchanged::Cause;
+use super::{Server, audit, parameters, restrictions};
+use crate::endpoint::{Endpoint, ResponseFuture};
+use crate::endpoints::acl;
+use crate::error::{Error, wrong_method};
 use crate::request::Request;
-use agent_state::CheckStatus;
+use crate::response::{self, Response, Value};
+use crate::{Context, pages};
+use agent_metrics::Timer;
 
-/// Boxes each handler's future separately, so that no request allocates as much as the largest handler needs.
-macro_rules! boxed {
-    ($response:expr) => {
-        Box::pin(async move { $response })
-    };
+/// A request that its endpoint will handle.
+struct Routed<'s> {
+    request: Request,
+    endpoint: &'static Endpoint,
+    timer: &'s Timer,
+    /// The warning about ignored parameters.
+    warning: Option<Box<str>>,
 }
 
+/// The response to a request that reaches no handler: a refusal, a redirect or a file of the web interface.
+type Unrouted<'s> = BoxFuture<'s, Response>;
+
+impl Server {
+    /// Handles one request.
+    pub(super) fn respond_unaudited(
+        &self,
+        head: RequestHead,
+        http1: Http1Stream,
+        from: SocketAddr,
+    ) -> BoxFuture<'_, Response> {
+        let started = Instant::now();
+        // Allocated only if debug logs are enabled.
+        let logged = tracing::enabled!(target: "http", tracing::Level::DEBUG).then(|| {
+            let path = head.target.split('?').next().unwrap_or_default();
+            let url = audit::path_for_log(path);
+            Box::new((head.method.clone(), url, from, started))
+        });
+        let policy = (head.target.starts_with("/v1/")).then(|| self.context.default_policy());
+
+        let finish = move |mut response: Response| {
+            if let Some(policy) = policy {
+                response.set("X-Consul-Default-Acl-Policy", Value::Static(policy));
+            }
+            if let Some((method, url, from, started)) = logged.as_deref() {
+                let latency = started.elapsed();
+                tracing::debug!(target: "http", %method, url, %from, ?latency, "Request finished");
+            }
+            response
+        };
+
+        match self.route(head, http1, from, started) {
+            Ok(mut routed) => Box::pin(async move {
+                let result = routed.dispatch(&self.context).await;
+                routed.timer.record(started.elapsed());
+                finish(routed.response(result))
+            }),
+            Err(response) => Box::pin(response.map(finish)),
+        }
+    }
+
+    /// Finds the endpoint of a request, and makes all checks that need no token.
+    fn route(
+        &self,
+        head: RequestHead,
+        http1: Http1Stream,
+        from: SocketAddr,
+        started: Instant,
+    ) -> Result<Routed<'_>, Unrouted<'_>> {
+        let settings = self.context.settings();
+        restrictions::check_origin(settings, &head, &http1).map_err(now)?;
+        let mut request = Request::new(head, http1, from).map_err(now)?;
+
+        let at = self.match_route(&mut request)?;
+        let endpoints = ROUTES[at].endpoints;
+        let Some(by_method) = endpoints
+            .iter()
+            .position(|row| request.method == row.method)
+        else {
+            let allowed: Vec<_> = endpoints.iter().map(|row| row.method).collect();
+            return Err(now(wrong_method(request.method.as_str(), &allowed)));
+        };
+        let endpoint = &endpoints[by_method];
+
+        restrictions::check_write(settings, &request.method, request.client_ip()).map_err(now)?;
+        self.context
+            .admit(endpoint, &mut request, started)
+            .map_err(now)?;
+        let warning = parameters::check(endpoint, &mut request.params).map_err(now)?;
+        datacenter::apply_alias(endpoint, &mut request.params);
+        Ok(Routed {
+            request,
+            endpoint,
+            timer: &self.timers[at][by_method],
+            warning,
+        })
+    }
+
+    /// Returns the index of the request's route in [`ROUTES`], and marks where the rest of its path starts.
+    fn match_route(&self, request: &mut Request) -> Result<usize, Unrouted<'_>> {
+        loop {
+            restrictions::check_path(self.context.settings(), &request.path).map_err(now)?;
+            match match_path(&request.path) {
+                PathMatch::Route(at, rest) => {
+                    request.rest_start = request.path.len() - rest.len();
+                    return Ok(at);
+                }
+                PathMatch::MissingSlash => return Err(now(add_slash(request))),
+                PathMatch::NotFound => match with_single_slashes(&request.path) {
+                    Some(path) => request.path = path,
+                    None => return Err(pages::respond(&self.context, request)),
+                },
+            }
+        }
+    }
+}
+
+impl Routed<'_> {
+    fn dispatch<'a>(&'a mut self, context: &'a Context) -> ResponseFuture<'a> {
+        let Self {
+            endpoint, request, ..
+        } = self;
+        match Cause::of(endpoint, &request.params, context.has_acls()) {
+            Some(cause) => Box::pin(context.dispatch_until_changed(endpoint, request, cause)),
+            None => context.dispatch(endpoint, request),
+        }
+    }
+
+    /// Turns the handler's result into a response, and logs a server error.
+    fn response(self, result: Result<Response, Error>) -> Response {
+        let mut response = result.unwrap_or_else(|error| {
+            if error.status.is_server_error() {
+                tracing::error!(
+                    target: "http",
+                    method = self.endpoint.method,
+                    url = self.endpoint.path,
+                    from = %self.request.from,
+                    error = %audit::without_misplaced_tokens(&error.text),
+                    "Request error"
+                );
+            }
+            error.into()
+        });
+        if let Some(text) = self.warning {
+            response.set(parameters::WARNING, Value::Text(text.into()));
+        }
+        response
+    }
+}
+
+/// Each step that a request does not need is skipped without a future of its own, which a blocking query would hold.
 impl Context {
-    /// Calls the handler of a route; `rest` is the path after the endpoint's pattern.
-    pub(crate) fn dispatch(
-        &self,
-        route: Route,
-        request: Request,
-        rest: String,
-    ) -> ResponseFuture<'_> {
-        match route {
-            Route::Kv => Box::pin(kv::handle(self, request, rest)),
-            Route::History(table) => boxed!(history::history(self, request, table, rest).await),
-            Route::Undo(table) => boxed!(history::undo(self, request, table, rest).await),
-            Route::Status(route) => self.dispatch_status(route, request),
-            Route::Agent(route) => self.dispatch_agent(route, request, rest),
-            Route::Local(route) => self.dispatch_local(route, request, rest),
-            Route::Catalog(route) => self.dispatch_catalog(route, request, rest),
-            Route::Health(route) => self.dispatch_health(route, request, rest),
-            Route::Session(route) => self.dispatch_session(route, request, rest),
-            Route::Operator(route) => self.dispatch_operator(route, request),
-            Route::Query(route) => self.dispatch_query(route, request, rest),
-            Route::Coordinate(route) => self.dispatch_coordinate(route, request, rest),
-            Route::Config(route) => self.dispatch_config(route, request, rest),
-            Route::Connect(route) => self.dispatch_connect(route, request, rest),
-            Route::Event(route) => self.dispatch_event(route, request, rest),
-            Route::Mesh(route) => self.dispatch_mesh(route, request, rest),
-            Route::Ui(route) => self.dispatch_ui(route, request, rest),
-            Route::Snapshot => boxed!(snapshot::handle(self, request).await),
-            Route::Txn => boxed!(txn::handle(self, request).await),
-            Route::Acl(route) => boxed!(acl::handle(self, route, request, rest).await),
-            Route::Tokens(Tokens::SetAgentToken) => {
-                boxed!(tokens::set_agent_token(self, request, rest).await)
-            }
-            Route::Tokens(Tokens::Authorize) => boxed!(tokens::authorize(self, request).await),
-            Route::Unsupported(route) => self.dispatch_unsupported(route, request, rest),
+    /// Runs the handler in the request's datacenter, with its token's permissions if it has a token.
+    pub(super) fn dispatch<'a>(
+        &'a self,
+        endpoint: &'a Endpoint,
+        request: &'a Request,
+    ) -> ResponseFuture<'a> {
+        let to = destination(self.settings(), endpoint, &request.params);
+        // With ACLs, a request without a token has the anonymous token.
+        if self.has_acls() || !request.token.0.is_empty() {
+            return Box::pin(self.dispatch_with_token(endpoint, request, to));
+        }
+        self.dispatch_to(endpoint, request, to)
+    }
+
+    /// Runs the handler at its [`Destination`], or else in this datacenter.
+    pub(super) fn dispatch_to<'a>(
+        &'a self,
+        endpoint: &'a Endpoint,
+        request: &'a Request,
+        to: Option<Destination<'a>>,
+    ) -> ResponseFuture<'a> {
+        match to {
+            Some(to) => Box::pin(self.call_at(endpoint, request, to)),
+            None => self.call(endpoint, request),
         }
     }
 
-    fn dispatch_status(&self, route: Status, request: Request) -> ResponseFuture<'_> {
-        match route {
-            Status::Leader => boxed!(status::leader(self, &request).await),
-            Status::Peers => boxed!(status::peers(self, &request).await),
+    /// Runs the handler with this context.
+    pub(super) fn call<'a>(
+        &'a self,
+        endpoint: &'a Endpoint,
+        request: &'a Request,
+    ) -> ResponseFuture<'a> {
+        if endpoint.needs_acls {
+            return Box::pin(acl::call(self, endpoint, request));
         }
+        (endpoint.handler)(self, request)
     }
+}
 
-    fn dispatch_agent(&self, route: Agent, request: Request, rest: String) -> ResponseFuture<'_> {
-        match route {
-            Agent::SelfInfo => boxed!(Ok(agent::self_(self, &request))),
-            Agent::Members => boxed!(agent::members(self, &request)),
-            Agent::Join => boxed!(agent::join(self, &request, rest).await),
-            Agent::Leave => boxed!(agent::leave(self, &request).await),
-            Agent::ForceLeave => boxed!(agent::force_leave(self, &request, rest).await),
-            Agent::Reload => boxed!(agent::reload(self).await),
-            Agent::Metrics => boxed!(Ok(agent::metrics(self, &request))),
-            Agent::Host => boxed!(Ok(agent::host(self, &request))),
-            Agent::Version => boxed!(Ok(agent::version(self, &request))),
-            Agent::Ready => boxed!(Ok(agent::ready(self))),
-            Agent::Monitor => boxed!(agent::monitor(self, &request)),
-            Agent::MetricsStream => boxed!(Ok(agent::metrics_stream(self))),
-        }
-    }
+/// Wraps a response in a ready future.
+pub(crate) fn now<'a>(response: impl Into<Response>) -> BoxFuture<'a, Response> {
+    Box::pin(ready(response.into()))
+}
 
-    fn dispatch_local(&self, route: Local, request: Request, rest: String) -> ResponseFuture<'_> {
-        match route {
-            Local::Services => boxed!(local::services(self, &request).await),
-            Local::Service => boxed!(local::service(self, &request, rest).await),
-            Local::ServiceRegister => boxed!(local::register_service(self, request).await),
-            Local::ServiceDeregister => {
-                boxed!(local::deregister_service(self, &request, rest).await)
-            }
-            Local::ServiceMaintenance => {
-                boxed!(local::set_maintenance(self, &request, Some(rest)).await)
-            }
-            Local::Maintenance => boxed!(local::set_maintenance(self, &request, None).await),
-            Local::Checks => boxed!(local::checks(self, &request)),
-            Local::CheckRegister => boxed!(local::register_check(self, request).await),
-            Local::CheckDeregister => boxed!(local::deregister_check(self, &request, rest).await),
-            Local::CheckPass => {
-                boxed!(local::set_check_status(self, &request, rest, CheckStatus::Passing).await)
-            }
-            Local::CheckWarn => {
-                boxed!(local::set_check_status(self, &request, rest, CheckStatus::Warning).await)
-            }
-            Local::CheckFail => {
-                boxed!(local::set_check_status(self, &request, rest, CheckStatus::Critical).await)
-            }
-            Local::CheckUpdate => boxed!(local::update_check(self, request, rest).await),
-            Local::HealthById => boxed!(local::health_by_id(self, &request, rest)),
-            Local::HealthByName => boxed!(local::health_by_name(self, &request, rest)),
-        }
-    }
-
-    fn dispatch_catalog(
-        &self,
-        route: Catalog,
-        request: Request,
-        rest: String,
-    ) -> ResponseFuture<'_> {
-        match route {
-            Catalog::Register => boxed!(catalog::register(self, request).await),
-            Catalog::Deregister => boxed!(catalog::deregister(self, request).await),
-            Catalog::Datacenters => boxed!(catalog::datacenters(self, &request).await),
-            Catalog::Nodes => catalog::nodes(self, request),
-            Catalog::Services => catalog::services(self, request),
-            Catalog::Service => catalog::service(self, request, rest),
-            Catalog::Node => catalog::node(self, request, rest),
-            Catalog::NodeServices => catalog::node_services(self, request, rest),
-            Catalog::Connect => catalog::connect(self, request, rest),
-            Catalog::GatewayServices => {
-                boxed!(mesh::gateway_services(self, &request, rest).await)
-            }
-        }
-    }
-
-    fn dispatch_health(&self, route: Health, request: Request, rest: String) -> ResponseFuture<'_> {
-        match route {
-            Health::Node => health::node(self, request, rest),
-            Health::Checks => health::service_checks(self, request, rest),
-            Health::State => health::state(self, request, rest),
-            Health::Service => health::service(self, request, rest),
-            Health::Connect => health::connect(self, request, rest),
-            Health::Ingress => health::ingress(self, request, rest),
-        }
-    }
-
-    fn dispatch_session(
-        &self,
-        route: Session,
-        request: Request,
-        rest: String,
-    ) -> ResponseFuture<'_> {
-        match route {
-            Session::Create => boxed!(session::create(self, request).await),
-            Session::Destroy => boxed!(session::destroy(self, &request, rest).await),
-            Session::Renew => boxed!(session::renew(self, &request, rest).await),
-            Session::Info => boxed!(session::info(self, &request, rest).await),
-            Session::Node => boxed!(session::list_of_node(self, &request, rest).await),
-            Session::List => boxed!(session::list(self, &request).await),
-        }
-    }
-
-    fn dispatch_operator(&self, route: Operator, request: Request) -> ResponseFuture<'_> {
-        match route {
-            Operator::AutopilotConfiguration => {
-                boxed!(autopilot::configuration(self, request).await)
-            }
-            Operator::AutopilotHealth => boxed!(autopilot::health(self, &request).await),
-            Operator::AutopilotState => boxed!(autopilot::state(self, &request).await),
-            Operator::RaftConfiguration => boxed!(raft::configuration(self, &request).await),
-            Operator::RaftPeer => boxed!(raft::remove_peer(self, &request).await),
-            Operator::RaftTransferLeader => {
-                boxed!(raft::transfer_leader(self, &request).await)
-            }
-            Operator::RaftVerify => boxed!(raft::verify(self, &request).await),
-            Operator::Usage => boxed!(usage::usage(self, &request).await),
-            Operator::StateUsage => boxed!(usage::state(self, &request).await),
-            Operator::Top => boxed!(usage::top(self, &request).await),
-            Operator::Keyring => boxed!(keyring::handle(self, request).await),
-        }
-    }
-
-    fn dispatch_unsupported(
-        &self,
-        route: Unsupported,
-        request: Request,
-        rest: String,
-    ) -> ResponseFuture<'_> {
-        match route {
-            Unsupported::Peerings | Unsupported::PeeredServices => {
-                boxed!(unsupported::empty_list(self, &request).await)
-            }
-            Unsupported::Peering => boxed!(unsupported::peering(&request, rest)),
-            Unsupported::PeeringWrite => boxed!(Err(unsupported::peering_disabled())),
-            Unsupported::Profile => boxed!(unsupported::profile(self, &rest)),
-            Unsupported::MetricsProxy => boxed!(Err(unsupported::no_metrics_proxy(self))),
-        }
-    }
-
-    fn dispatch_query(&self, route: Query, request: Request, rest: String) -> ResponseFuture<'_> {
-        match route {
-            Query::All => boxed!(query::all(self, request).await),
-            Query::One => boxed!(query::one(self, request, rest).await),
-        }
-    }
-
-    fn dispatch_coordinate(
-        &self,
-        route: Coordinate,
-        request: Request,
-        rest: String,
-    ) -> ResponseFuture<'_> {
-        match route {
-            Coordinate::Datacenters => boxed!(coordinate::datacenters(self, &request).await),
-            Coordinate::Nodes => boxed!(coordinate::nodes(self, &request).await),
-            Coordinate::Node => boxed!(coordinate::node(self, &request, rest).await),
-            Coordinate::Update => boxed!(coordinate::update(self, request).await),
-        }
-    }
-
-    fn dispatch_config(&self, route: Config, request: Request, rest: String) -> ResponseFuture<'_> {
-        match route {
-            Config::Apply => boxed!(config::apply(self, request).await),
-            Config::Entries => boxed!(config::entries_of_kind(self, request, rest).await),
-        }
-    }
-
-    fn dispatch_connect(
-        &self,
-        route: Connect,
-        request: Request,
-        rest: String,
-    ) -> ResponseFuture<'_> {
-        match route {
-            Connect::Intentions => boxed!(intentions::all(self, request).await),
-            Connect::Intention => boxed!(intentions::one(self, request, rest).await),
-            Connect::CaRoots => boxed!(connect::roots(self, &request).await),
-            Connect::AgentCaRoots => boxed!(connect::agent_roots(self, &request).await),
-            Connect::CaConfiguration => boxed!(connect::configuration(self, request).await),
-            Connect::AgentCaLeaf => boxed!(connect::leaf(self, &request, rest).await),
-            Connect::Authorize => boxed!(connect::authorize(self, request).await),
-        }
-    }
-
-    fn dispatch_mesh(&self, route: Mesh, request: Request, rest: String) -> ResponseFuture<'_> {
-        match route {
-            Mesh::DiscoveryChain => boxed!(mesh::discovery_chain(self, request, rest).await),
-            Mesh::ExportedServices => boxed!(mesh::exported_services(self, &request).await),
-            Mesh::ProxyStatus => boxed!(mesh::proxy_status(self, &request).await),
-            Mesh::VirtualIp => boxed!(mesh::assign_virtual_ips(self, request).await),
-        }
-    }
-
-    fn dispatch_ui(&self, route: Ui, request: Request, rest: String) -> ResponseFuture<'_> {
-        match route {
-            Ui::Nodes => ui::nodes(self, request),
-            Ui::Node => ui::node(self, request, rest),
-            Ui::Services => ui::services::services(self, request),
-            Ui::Overview => ui::overview(self, request),
-            Ui::Cluster => boxed!(ui::cluster::cluster(self, &request).await),
-            Ui::Syntax => boxed!(ui::syntax::syntax(self, request, rest).await),
-            Ui::Topology => ui::topology::topology(self, request, rest),
-            Ui::GatewayServices => ui::topology::gateway_services(self, request, rest),
-            Ui::GatewayIntentions => ui::topology::gateway_intentions(self, request, rest),
-        }
-    }
-
-    fn dispatch_event(&self, route: Event, request: Request, rest: String) -> ResponseFuture<'_> {
-        match route {
-            Event::Fire => boxed!(event::fire(self, request, rest).await),
-            Event::List => boxed!(event::list(self, &request).await),
-        }
-    }
+/// A redirect to the same path with a final slash, and the same parameters.
+fn add_slash(request: &Request) -> Response {
+    let mut response = response::empty(StatusCode::MOVED_PERMANENTLY);
+    let path = &request.path;
+    let query = request.params.to_query();
+    response.set("Location", Value::Text(format!("{path}/{query}")));
+    response
 }

@@ -1,61 +1,53 @@
 //! Counts requests for `agent top`, and applies per-token and per-address rate limits.
 
-use std::net::IpAddr;
-
 use hyper::StatusCode;
 use tokio::time::Instant;
 
-use super::Context;
-use super::route::{Acl, Agent, Catalog, Config, Health, Local, Operator, Route, Tokens, Ui};
+use crate::Context;
+use crate::endpoint::{Endpoint, Limit, Subject};
 use crate::error::Error;
 use crate::request::Request;
-use agent_rpc::traffic::Subject;
+use agent_rpc::traffic;
 use agent_state::entries::{intentions, rate_limit};
 use agent_state::{CheckStatus, Command};
-use agent_types::go_bool;
-
-/// A request that has been matched to a route.
-pub(super) struct Arrival<'a> {
-    pub(super) route: Route,
-    pub(super) pattern: &'static str,
-    /// The path after the pattern.
-    pub(super) rest: &'a str,
-    pub(super) address: Option<IpAddr>,
-    pub(super) at: Instant,
-}
-
-/// How a client's rate limit applies to a route.
-#[derive(PartialEq)]
-enum Limit {
-    Applies,
-    /// The limit applies unless the handler exempts the request, for example because it reports a failure. See
-    /// [`Context::admit_command`], [`Context::admit_entry`] and [`Context::admit_check_status`].
-    UnlessBadNews,
-    Exempt,
-}
 
 impl Context {
-    /// Counts a request. Returns [`Request::is_over_limit`].
+    /// Counts a request, and sets [`Request::is_over_limit`].
+    ///
+    /// The [`Limit`] of an endpoint mirrors the kinds in `node::limits::operations`, which apply to the same requests when they
+    /// come through a client agent.
     ///
     /// # Errors
     /// 429 if its token or address is over its limit.
-    pub(super) fn admit(&self, request: &Request, arrival: &Arrival<'_>) -> Result<bool, Error> {
-        let secret = &request.token.0;
-        let limit = arrival.limit(request);
-        let is_admitted =
-            limit == Limit::Exempt || self.node().limiter().admits_client(secret, arrival.address);
-        if let Some(mut sample) = self.node().limiter().sample_request(secret, arrival.at) {
-            let route = [request.method.as_str(), " ", arrival.pattern].concat();
-            sample.describe(arrival.address, route, arrival.subject());
-            sample.is_write = request.method != "GET";
-            let is_stream = matches!(
-                arrival.route,
-                Route::Agent(Agent::Monitor | Agent::MetricsStream)
-            );
-            request.keep_sample(sample, is_stream);
+    pub(super) fn admit(
+        &self,
+        endpoint: &Endpoint,
+        request: &mut Request,
+        now: Instant,
+    ) -> Result<(), Error> {
+        let limiter = self.node().limiter();
+        let address = request.client_ip();
+        let is_exempt = match endpoint.limit {
+            Limit::Applies | Limit::UnlessBadNews => false,
+            Limit::Unless(is_exempt) => is_exempt(request),
+            Limit::Exempt => true,
+        };
+        request.is_over_limit = !is_exempt && !limiter.admits_client(&request.token.0, address);
+
+        if let Some(mut sample) = limiter.sample_request(&request.token.0, now) {
+            let subject = match endpoint.subject {
+                Some(Subject::Key) => traffic::Subject::Key(request.rest()),
+                Some(Subject::Service) => traffic::Subject::Service(request.rest()),
+                None => traffic::Subject::Nothing,
+            };
+            let route = [endpoint.method, " ", endpoint.path].concat();
+            sample.describe(address, route, subject);
+            sample.is_write = !endpoint.is_get();
+            request.keep_sample(sample, endpoint.is_stream);
         }
-        refuse_if(request, !is_admitted && limit == Limit::Applies)?;
-        Ok(!is_admitted)
+
+        let handler_decides = matches!(endpoint.limit, Limit::UnlessBadNews);
+        refuse_if(request, request.is_over_limit && !handler_decides)
     }
 
     /// Refuses a catalog write from a rate-limited client, unless the write makes health worse.
@@ -99,64 +91,4 @@ fn refuse_if(request: &Request, is_refused: bool) -> Result<(), Error> {
         status: StatusCode::TOO_MANY_REQUESTS,
         text: "rate limit exceeded for this token or address: 'agent operator limit' lists and removes such limits".into(),
     })
-}
-
-impl Arrival<'_> {
-    /// Classifies the request. Mirrors the kinds in `node::limits::operations`, which apply to the same requests when they come
-    /// through a client agent.
-    fn limit(&self, request: &Request) -> Limit {
-        let enables = || request.params.get("enable").and_then(go_bool::parse) == Some(true);
-        match self.route {
-            Route::Catalog(Catalog::Register | Catalog::Deregister)
-            | Route::Local(Local::CheckWarn | Local::CheckFail | Local::CheckUpdate) => {
-                Limit::UnlessBadNews
-            }
-            // Enabling maintenance takes instances out of service, and repeating the request writes nothing.
-            Route::Local(Local::Maintenance | Local::ServiceMaintenance) if enables() => {
-                Limit::Exempt
-            }
-            Route::Local(Local::ServiceDeregister | Local::CheckDeregister) => Limit::Exempt,
-            Route::Config(Config::Entries) if self.rest.starts_with(rate_limit::KIND) => {
-                Limit::Exempt
-            }
-            Route::Operator(Operator::Usage | Operator::Keyring) => Limit::Applies,
-            // The handler decides, because the exemption depends on the entry's kind, which is in the request body.
-            Route::Config(Config::Apply) => Limit::UnlessBadNews,
-            Route::Status(_)
-            | Route::Agent(_)
-            | Route::Operator(_)
-            | Route::Snapshot
-            | Route::Acl(Acl::TokenSelf | Acl::Replication)
-            | Route::Tokens(Tokens::Authorize | Tokens::SetAgentToken)
-            | Route::Ui(Ui::Cluster) => Limit::Exempt,
-            Route::Kv
-            | Route::History(_)
-            | Route::Undo(_)
-            | Route::Local(_)
-            | Route::Catalog(_)
-            | Route::Health(_)
-            | Route::Session(_)
-            | Route::Query(_)
-            | Route::Coordinate(_)
-            | Route::Config(_)
-            | Route::Connect(_)
-            | Route::Event(_)
-            | Route::Mesh(_)
-            | Route::Ui(_)
-            | Route::Txn
-            | Route::Acl(_)
-            | Route::Unsupported(_) => Limit::Applies,
-        }
-    }
-
-    fn subject(&self) -> Subject<'_> {
-        match self.route {
-            Route::Kv => Subject::Key(self.rest),
-            Route::Catalog(Catalog::Service | Catalog::Connect)
-            | Route::Health(Health::Service | Health::Connect | Health::Ingress | Health::Checks) => {
-                Subject::Service(self.rest)
-            }
-            _ => Subject::Nothing,
-        }
-    }
 }

@@ -11,14 +11,12 @@ use std::collections::HashMap;
 use std::hash::{BuildHasher as _, Hash as _, Hasher as _, RandomState};
 use std::time::Duration;
 
-use hyper::Method;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
-use super::datacenter::Destination;
-use super::route::{Catalog, Config, Connect, Mesh, Route};
-use super::{Context, ResponseFuture};
+use crate::Context;
 use crate::blocking::{FILTERED_BY_ACLS, INDEX, requested_wait};
+use crate::endpoint::{Endpoint, Selection};
 use crate::error::Error;
 use crate::request::{Params, Request, parse_u64};
 use crate::response::{Body, Response, Value};
@@ -43,49 +41,26 @@ pub(super) enum Cause {
 
 impl Cause {
     /// The cause that applies to a request, if any. Pure.
-    pub(super) fn of(route: Route, request: &Request, has_acls: bool) -> Option<Self> {
-        let has = |names: &[&str]| names.iter().any(|name| request.params.has(name));
-        let cause = match route {
-            Route::Kv if has_acls && has(&["recurse", "keys"]) => Self::Token,
-            Route::Config(Config::Entries)
-            | Route::Mesh(Mesh::DiscoveryChain)
-            | Route::Connect(Connect::Intentions | Connect::Intention)
-            | Route::Catalog(Catalog::GatewayServices) => Self::Selection,
-            Route::Catalog(_) | Route::Health(_) if has(&["filter", "tag", "node-meta"]) => {
-                Self::Selection
+    pub(super) fn of(endpoint: &Endpoint, params: &Params, has_acls: bool) -> Option<Self> {
+        let has = |names: &[&str]| names.iter().any(|name| params.has(name));
+        match endpoint.selection? {
+            Selection::Always => Some(Self::Selection),
+            Selection::ByFilterOrToken if has(&["filter", "tag", "node-meta"]) => {
+                Some(Self::Selection)
             }
-            Route::Catalog(_) | Route::Health(_) | Route::Session(_) if has_acls => Self::Token,
-            Route::Kv
-            | Route::History(_)
-            | Route::Undo(_)
-            | Route::Status(_)
-            | Route::Agent(_)
-            | Route::Local(_)
-            | Route::Catalog(_)
-            | Route::Health(_)
-            | Route::Session(_)
-            | Route::Operator(_)
-            | Route::Query(_)
-            | Route::Coordinate(_)
-            | Route::Config(_)
-            | Route::Connect(_)
-            | Route::Event(_)
-            | Route::Mesh(_)
-            | Route::Ui(_)
-            | Route::Snapshot
-            | Route::Txn
-            | Route::Acl(_)
-            | Route::Tokens(_)
-            | Route::Unsupported(_) => return None,
-        };
-        (request.method == Method::GET).then_some(cause)
+            Selection::ByFilterOrToken if has_acls => Some(Self::Token),
+            Selection::ByTokenInPrefix if has_acls && has(&["recurse", "keys"]) => {
+                Some(Self::Token)
+            }
+            Selection::ByFilterOrToken | Selection::ByTokenInPrefix => None,
+        }
     }
 }
 
 /// The digests of recent responses, by request hash and index. An entry is `None` if clients got different responses with the
 /// same index, for example after the token's permissions changed.
 #[derive(Default)]
-pub(super) struct Digests {
+pub(crate) struct Digests {
     hasher: RandomState,
     /// The newest first.
     generations: Mutex<[Generation; 2]>,
@@ -94,10 +69,10 @@ pub(super) struct Digests {
 type Generation = HashMap<(u64, u64), Option<u64>>;
 
 impl Digests {
-    /// Hashes a request's endpoint, path, token and parameters, except `index` and `wait`.
-    fn question(&self, endpoint: usize, request: &Request, rest: &str) -> u64 {
+    /// Hashes a request's path, token and parameters, except `index` and `wait`.
+    fn question(&self, request: &Request) -> u64 {
         let mut hasher = self.hasher.build_hasher();
-        (endpoint, rest, &request.token.0).hash(&mut hasher);
+        (&request.path, &request.token.0).hash(&mut hasher);
         let pairs = request.params.pairs();
         pairs
             .filter(|(name, _)| !["index", "wait"].contains(name))
@@ -138,40 +113,26 @@ impl Digests {
     }
 }
 
-/// A request with its routing information.
-pub(super) struct Routed {
-    /// Index in `ENDPOINTS`.
-    pub(super) endpoint: usize,
-    pub(super) route: Route,
-    pub(super) to: Option<Destination>,
-    pub(super) request: Request,
-    pub(super) rest: String,
-}
-
 impl Context {
     /// Dispatches a read, and repeats it while the response equals the one that the client already has.
-    pub(super) fn dispatch_until_changed(
+    pub(super) async fn dispatch_until_changed(
         &self,
-        routed: Routed,
+        endpoint: &Endpoint,
+        request: &mut Request,
         cause: Cause,
-    ) -> ResponseFuture<'_> {
-        let digests = &self.shared.digests;
-        let question = digests.question(routed.endpoint, &routed.request, &routed.rest);
-        let response = match self.known_response(question, &routed.request.params) {
-            Some(known) => Box::pin(self.repeat_while_unchanged(routed, known)),
-            None => {
-                self.dispatch_routed(routed.route, routed.to, "GET", routed.request, routed.rest)
-            }
+    ) -> Result<Response, Error> {
+        let digests = self.digests();
+        let question = digests.question(request);
+        let response = match self.known_response(question, &request.params) {
+            Some(known) => Box::pin(self.repeat_while_unchanged(endpoint, request, known)).await?,
+            None => self.dispatch(endpoint, request).await?,
         };
-        Box::pin(async move {
-            let response = response.await?;
-            if (cause == Cause::Selection || response.header(FILTERED_BY_ACLS).is_some())
-                && let Some((index, digest)) = digests.of(&response)
-            {
-                digests.insert(question, index, digest);
-            }
-            Ok(response)
-        })
+        if (cause == Cause::Selection || response.header(FILTERED_BY_ACLS).is_some())
+            && let Some((index, digest)) = digests.of(&response)
+        {
+            digests.insert(question, index, digest);
+        }
+        Ok(response)
     }
 
     /// The response that the client of a blocking query has, if this agent remembers it.
@@ -179,26 +140,22 @@ impl Context {
         let index = parse_u64(params.non_empty("index")?).ok()?;
         Some(Known {
             index,
-            digest: self.shared.digests.get(question, index)?,
+            digest: self.digests().get(question, index)?,
             until: Instant::now() + requested_wait(self.settings(), params).ok()?,
         })
     }
 
     async fn repeat_while_unchanged(
         &self,
-        routed: Routed,
+        endpoint: &Endpoint,
+        request: &mut Request,
         mut known: Known,
     ) -> Result<Response, Error> {
-        let mut request = routed.request.without_body();
         loop {
-            let to = routed.to.clone();
-            let rest = routed.rest.clone();
-            let response = self
-                .dispatch_routed(routed.route, to, "GET", request, rest)
-                .await?;
+            let response = self.dispatch(endpoint, request).await?;
             let left = known.until.saturating_duration_since(Instant::now());
             let left = left.saturating_sub(PAUSE).as_millis();
-            known.index = match self.shared.digests.of(&response) {
+            known.index = match self.digests().of(&response) {
                 // Block again only if time is left, because `wait=0` would select the default wait time.
                 Some((index, digest))
                     if digest == known.digest && index > known.index && left > 0 =>
@@ -209,9 +166,8 @@ impl Context {
             };
             drop(response);
             sleep(PAUSE).await;
-            request = routed.request.without_body();
-            request.params.put_first("index", &known.index.to_string());
-            request.params.put_first("wait", &format!("{left}ms"));
+            request.params.set("index", &known.index.to_string());
+            request.params.set("wait", &format!("{left}ms"));
         }
     }
 }

@@ -9,14 +9,38 @@ use serde_json::{Map, Value};
 use uuid::Uuid;
 
 use super::objects::{self, AclObject, Names};
+use super::{READ, WRITE};
 use super::{VariablesView, changed_again, decode_body, read_acl, read_acl_now};
 use crate::Context;
+use crate::endpoint::{Endpoint, endpoint};
 use crate::error::Error;
 use crate::json::JsonDuration;
 use crate::request::Request;
 use crate::response::Response;
 use agent_state::{AclAnswer, AclBindingRule, AclCommand, AclMethod, AclQuery};
 use agent_types::duration;
+
+pub(crate) const ENDPOINTS: &[Endpoint] = &[
+    endpoint!(GET, "/v1/acl/auth-methods", READ, list)
+        .blocks()
+        .acl_objects(),
+    endpoint!(PUT, "/v1/acl/auth-method", WRITE, create).acl_objects(),
+    endpoint!(GET, "/v1/acl/auth-method/", READ, get)
+        .blocks()
+        .acl_objects(),
+    endpoint!(PUT, "/v1/acl/auth-method/", WRITE, update).acl_objects(),
+    endpoint!(DELETE, "/v1/acl/auth-method/", WRITE, delete).acl_objects(),
+    endpoint!(GET, "/v1/acl/binding-rules", READ, rules)
+        .params(&["authmethod"])
+        .blocks()
+        .acl_objects(),
+    endpoint!(PUT, "/v1/acl/binding-rule", WRITE, create_rule).acl_objects(),
+    endpoint!(GET, "/v1/acl/binding-rule/", READ, get_rule)
+        .blocks()
+        .acl_objects(),
+    endpoint!(PUT, "/v1/acl/binding-rule/", WRITE, update_rule).acl_objects(),
+    endpoint!(DELETE, "/v1/acl/binding-rule/", WRITE, delete_rule).acl_objects(),
+];
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
@@ -141,7 +165,7 @@ impl MethodBody {
     }
 }
 
-pub(super) async fn list(context: &Context, request: &Request) -> Result<Response, Error> {
+async fn list(context: &Context, request: &Request) -> Result<Response, Error> {
     let (answer, headers) = read_acl(context, &request.params, AclQuery::Methods).await?;
     let (found, _) = objects::rows::<AclMethod>(context, answer)?;
     let views = found.iter().map(|row| MethodView {
@@ -154,15 +178,15 @@ pub(super) async fn list(context: &Context, request: &Request) -> Result<Respons
 
 /// Creates an auth method, or replaces one with the same name as Consul does. consul-k8s re-creates its auth methods on every
 /// upgrade.
-pub(super) async fn create(context: &Context, mut request: Request) -> Result<Response, Error> {
-    let sent: MethodBody = decode_body(context, &mut request).await?;
+async fn create(context: &Context, request: &Request) -> Result<Response, Error> {
+    let sent: MethodBody = decode_body(context, request).await?;
     let method = sent.into_method()?;
     if stored_name(context, &method.name).await?.is_none()
-        && let Some(created) = objects::write(context, &request, method.clone(), 0).await?
+        && let Some(created) = objects::write(context, request, method.clone(), 0).await?
     {
         return Ok(created);
     }
-    replace(context, &request, method).await
+    replace(context, request, method).await
 }
 
 /// Returns the stored spelling of an auth method's name, which commands require, or `None` if there is no such method.
@@ -192,33 +216,31 @@ async fn replace(
     .await
 }
 
-pub(super) async fn one(
-    context: &Context,
-    mut request: Request,
-    name: String,
-) -> Result<Response, Error> {
-    if name.is_empty() {
-        return Err(Error::bad_request("Missing auth method Name"));
+const MISSING_NAME: &str = "Missing auth method Name";
+
+async fn get(context: &Context, request: &Request) -> Result<Response, Error> {
+    let name = request.name(MISSING_NAME)?;
+    objects::show::<AclMethod>(context, request, AclQuery::Method(name)).await
+}
+
+async fn update(context: &Context, request: &Request) -> Result<Response, Error> {
+    let name = request.name(MISSING_NAME)?;
+    let sent: MethodBody = decode_body(context, request).await?;
+    if !sent.name.is_empty() && !sent.name.eq_ignore_ascii_case(&name) {
+        return Err(Error::bad_request(
+            "Auth Method Name in URL and payload do not match",
+        ));
     }
-    match request.method.as_str() {
-        "PUT" => {
-            let sent: MethodBody = decode_body(context, &mut request).await?;
-            if !sent.name.is_empty() && !sent.name.eq_ignore_ascii_case(&name) {
-                return Err(Error::bad_request(
-                    "Auth Method Name in URL and payload do not match",
-                ));
-            }
-            let mut method = sent.into_method()?;
-            method.name = name;
-            replace(context, &request, method).await
-        }
-        "DELETE" => {
-            let name = stored_name(context, &name).await?.unwrap_or(name);
-            let step = AclCommand::DeleteMethod(name.clone());
-            objects::delete::<AclMethod>(context, &request, name, step).await
-        }
-        _ => objects::show::<AclMethod>(context, &request, AclQuery::Method(name)).await,
-    }
+    let mut method = sent.into_method()?;
+    method.name = name;
+    replace(context, request, method).await
+}
+
+async fn delete(context: &Context, request: &Request) -> Result<Response, Error> {
+    let name = request.name(MISSING_NAME)?;
+    let name = stored_name(context, &name).await?.unwrap_or(name);
+    let step = AclCommand::DeleteMethod(name.clone());
+    objects::delete::<AclMethod>(context, request, name, step).await
 }
 
 #[derive(Serialize)]
@@ -315,7 +337,7 @@ impl RuleBody {
     }
 }
 
-pub(super) async fn rules(context: &Context, request: &Request) -> Result<Response, Error> {
+async fn rules(context: &Context, request: &Request) -> Result<Response, Error> {
     let method = request.params.non_empty("authmethod").map(str::to_owned);
     let query = AclQuery::BindingRules(method);
     let (answer, headers) = read_acl(context, &request.params, query).await?;
@@ -324,49 +346,44 @@ pub(super) async fn rules(context: &Context, request: &Request) -> Result<Respon
     Ok(headers.add_to(context.json(&request.params, &views)))
 }
 
-pub(super) async fn create_rule(
-    context: &Context,
-    mut request: Request,
-) -> Result<Response, Error> {
-    let sent: RuleBody = decode_body(context, &mut request).await?;
+async fn create_rule(context: &Context, request: &Request) -> Result<Response, Error> {
+    let sent: RuleBody = decode_body(context, request).await?;
     objects::refuse_id::<AclBindingRule>(&sent.id)?;
     let mut rule = sent.into_rule(context.random().uuid());
     if let Some(name) = stored_name(context, &rule.auth_method).await? {
         rule.auth_method = name;
     }
-    let written = objects::write(context, &request, rule, 0).await?;
+    let written = objects::write(context, request, rule, 0).await?;
     written.ok_or_else(changed_again)
 }
 
-pub(super) async fn one_rule(
-    context: &Context,
-    mut request: Request,
-    rest: String,
-) -> Result<Response, Error> {
-    let id = objects::id_in_path::<AclBindingRule>(&rest)?;
-    match request.method.as_str() {
-        "PUT" => {
-            let sent: RuleBody = decode_body(context, &mut request).await?;
-            let rule = sent.into_rule(id);
-            objects::replace(context, &request, id, |known: &AclBindingRule| {
-                if !rule.auth_method.is_empty()
-                    && !rule.auth_method.eq_ignore_ascii_case(&known.auth_method)
-                {
-                    return Err(Error::bad_request(
-                        "the AuthMethod field of a binding rule cannot be changed",
-                    ));
-                }
-                Ok(AclBindingRule {
-                    auth_method: known.auth_method.clone(),
-                    ..rule.clone()
-                })
-            })
-            .await
+async fn get_rule(context: &Context, request: &Request) -> Result<Response, Error> {
+    let id = objects::id_in_path::<AclBindingRule>(request.rest())?;
+    objects::show::<AclBindingRule>(context, request, AclQuery::BindingRule(id)).await
+}
+
+async fn update_rule(context: &Context, request: &Request) -> Result<Response, Error> {
+    let id = objects::id_in_path::<AclBindingRule>(request.rest())?;
+    let sent: RuleBody = decode_body(context, request).await?;
+    let rule = sent.into_rule(id);
+    objects::replace(context, request, id, |known: &AclBindingRule| {
+        if !rule.auth_method.is_empty()
+            && !rule.auth_method.eq_ignore_ascii_case(&known.auth_method)
+        {
+            return Err(Error::bad_request(
+                "the AuthMethod field of a binding rule cannot be changed",
+            ));
         }
-        "DELETE" => {
-            let step = AclCommand::DeleteBindingRule(id);
-            objects::delete::<AclBindingRule>(context, &request, id, step).await
-        }
-        _ => objects::show::<AclBindingRule>(context, &request, AclQuery::BindingRule(id)).await,
-    }
+        Ok(AclBindingRule {
+            auth_method: known.auth_method.clone(),
+            ..rule.clone()
+        })
+    })
+    .await
+}
+
+async fn delete_rule(context: &Context, request: &Request) -> Result<Response, Error> {
+    let id = objects::id_in_path::<AclBindingRule>(request.rest())?;
+    let step = AclCommand::DeleteBindingRule(id);
+    objects::delete::<AclBindingRule>(context, request, id, step).await
 }

@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use super::IGNORED_FIELDS;
 use super::tokens::TokenView;
+use crate::endpoint::Permission::{CheckedByServer, Public};
+use crate::endpoint::{Endpoint, OtherParams, endpoint};
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::Response;
@@ -14,6 +16,26 @@ use crate::{Context, json};
 use agent_acl::login::{Login, OidcCallback, OidcStart};
 use agent_state::ANONYMOUS_SECRET;
 use agent_types::Secret;
+
+pub(crate) const ENDPOINTS: &[Endpoint] = &[
+    // A client that logs in has no token yet; one that it sends anyway is ignored.
+    endpoint!(POST, "/v1/acl/login", Public, login).needs_acls(),
+    endpoint!(POST, "/v1/acl/oidc/auth-url", Public, oidc_auth_url).needs_acls(),
+    endpoint!(POST, "/v1/acl/oidc/callback", Public, oidc_callback).needs_acls(),
+    // This reveals only names, which users need in order to choose a method before they log in.
+    endpoint!(
+        GET,
+        "/v1/internal/ui/oidc-auth-methods",
+        Public,
+        oidc_methods
+    )
+    .blocks()
+    .needs_acls(),
+    // Checked against the token that is being logged out.
+    endpoint!(POST, "/v1/acl/logout", CheckedByServer, logout)
+        .other_params(OtherParams::Ignored)
+        .needs_acls(),
+];
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -23,7 +45,7 @@ struct Body {
     meta: BTreeMap<String, String>,
 }
 
-pub(super) async fn login(context: &Context, mut request: Request) -> Result<Response, Error> {
+async fn login(context: &Context, request: &Request) -> Result<Response, Error> {
     let body = request.json_body(context.settings()).await?;
     let sent = json::decode_strict::<Body>(&body, IGNORED_FIELDS)?;
     let login = Login {
@@ -48,11 +70,8 @@ struct StartBody {
     meta: BTreeMap<String, String>,
 }
 
-/// `POST /v1/acl/oidc/auth-url`: the address of a provider's login page.
-pub(super) async fn oidc_auth_url(
-    context: &Context,
-    mut request: Request,
-) -> Result<Response, Error> {
+/// The address of a provider's login page.
+async fn oidc_auth_url(context: &Context, request: &Request) -> Result<Response, Error> {
     #[derive(Serialize)]
     struct View {
         #[serde(rename = "AuthURL")]
@@ -82,11 +101,8 @@ struct CallbackBody {
     clientnonce: String,
 }
 
-/// `POST /v1/acl/oidc/callback`: creates a token for a user whom the OIDC provider has redirected back.
-pub(super) async fn oidc_callback(
-    context: &Context,
-    mut request: Request,
-) -> Result<Response, Error> {
+/// Creates a token for a user whom the OIDC provider has redirected back.
+async fn oidc_callback(context: &Context, request: &Request) -> Result<Response, Error> {
     // Callback pages also forward the parameters that the provider added to the URL, so ignore those.
     let body = request.json_body(context.settings()).await?;
     let added = ["authuser", "hd", "iss", "prompt", "scope", "session_state"];
@@ -105,8 +121,8 @@ pub(super) async fn oidc_callback(
     Ok(context.json(&request.params, &view))
 }
 
-/// `GET /v1/internal/ui/oidc-auth-methods`: lists the OIDC auth methods for users who are not logged in yet.
-pub(super) async fn oidc_methods(context: &Context, request: &Request) -> Result<Response, Error> {
+/// Lists the OIDC auth methods for users who are not logged in yet.
+async fn oidc_methods(context: &Context, request: &Request) -> Result<Response, Error> {
     #[derive(Serialize)]
     #[serde(rename_all = "PascalCase")]
     struct View<'a> {
@@ -121,7 +137,7 @@ pub(super) async fn oidc_methods(context: &Context, request: &Request) -> Result
     Ok(context.json(&request.params, &views.collect::<Vec<_>>()))
 }
 
-pub(super) async fn logout(context: &Context, request: &Request) -> Result<Response, Error> {
+async fn logout(context: &Context, request: &Request) -> Result<Response, Error> {
     if context.node().secret() == ANONYMOUS_SECRET {
         return Err(Error {
             status: StatusCode::UNAUTHORIZED,

@@ -125,8 +125,8 @@ pub(super) async fn show<K: AclObject>(
 pub(super) async fn show_named<K: NamedAclObject>(
     context: &Context,
     request: &Request,
-    name: String,
 ) -> Result<Response, Error> {
+    let name = request.rest().to_owned();
     if name.is_empty() {
         return Err(Error::bad_request(format!("Missing {} Name", K::NOUN)));
     }

@@ -6,13 +6,43 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::objects::{self, AclObject, NamedAclObject, Names};
+use super::{READ, WRITE};
 use super::{changed_again, decode_body, hash_of_policy, read_acl};
 use crate::Context;
+use crate::endpoint::{Datacenter, Endpoint, endpoint};
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::{Response, Value};
 use agent_acl::Rules;
 use agent_state::{AclAnswer, AclCommand, AclPolicy, AclQuery};
+
+pub(crate) const ENDPOINTS: &[Endpoint] = &[
+    endpoint!(GET, "/v1/acl/policies", READ, list)
+        .blocks()
+        .acl_objects(),
+    endpoint!(PUT, "/v1/acl/policy", WRITE, create)
+        .params(&["migrate"])
+        .acl_objects()
+        .datacenter(Datacenter::AclSource),
+    endpoint!(
+        GET,
+        "/v1/acl/policy/name/",
+        READ,
+        objects::show_named::<AclPolicy>
+    )
+    .blocks()
+    .acl_objects(),
+    endpoint!(GET, "/v1/acl/policy/", READ, get)
+        .blocks()
+        .acl_objects(),
+    endpoint!(PUT, "/v1/acl/policy/", WRITE, update)
+        .params(&["migrate"])
+        .acl_objects()
+        .datacenter(Datacenter::AclSource),
+    endpoint!(DELETE, "/v1/acl/policy/", WRITE, delete)
+        .acl_objects()
+        .datacenter(Datacenter::AclSource),
+];
 
 /// Maximum length of a policy warning, because proxies limit the size of headers.
 const WARNING_CHARS_MAX: usize = 1000;
@@ -112,7 +142,7 @@ impl Body {
     }
 }
 
-pub(super) async fn list(context: &Context, request: &Request) -> Result<Response, Error> {
+async fn list(context: &Context, request: &Request) -> Result<Response, Error> {
     let (answer, headers) = read_acl(context, &request.params, AclQuery::Policies).await?;
     let (mut found, _) = objects::rows::<AclPolicy>(context, answer)?;
     found.sort_by_cached_key(|row| row.name.to_lowercase());
@@ -123,12 +153,12 @@ pub(super) async fn list(context: &Context, request: &Request) -> Result<Respons
     Ok(headers.add_to(context.json(&request.params, &views.collect::<Vec<_>>())))
 }
 
-pub(super) async fn create(context: &Context, mut request: Request) -> Result<Response, Error> {
-    let body: Body = decode_body(context, &mut request).await?;
+async fn create(context: &Context, request: &Request) -> Result<Response, Error> {
+    let body: Body = decode_body(context, request).await?;
     objects::refuse_id::<AclPolicy>(&body.id)?;
     let policy = body.into_policy(context.random().uuid());
-    check_rules(&request, &policy)?;
-    let written = objects::write(context, &request, policy.clone(), 0).await?;
+    check_rules(request, &policy)?;
+    let written = objects::write(context, request, policy.clone(), 0).await?;
     Ok(with_warning(written.ok_or_else(changed_again)?, &policy))
 }
 
@@ -163,38 +193,36 @@ fn with_warning(mut response: Response, policy: &AclPolicy) -> Response {
     response
 }
 
-pub(super) async fn one(
-    context: &Context,
-    mut request: Request,
-    rest: String,
-) -> Result<Response, Error> {
-    let id = objects::id_in_path::<AclPolicy>(&rest)?;
-    match request.method.as_str() {
-        "PUT" => {
-            let sent: Body = decode_body(context, &mut request).await?;
-            if !sent.id.is_empty() && sent.id != rest {
-                return Err(Error::bad_request(
-                    "Policy ID in URL and payload do not match",
-                ));
-            }
-            let policy = sent.into_policy(id);
-            if let Some(builtin) = AclPolicy::builtin().iter().find(|row| row.id == id) {
-                refuse_change(builtin, &policy)?;
-                return Ok(context.json(&request.params, &PolicyView::of(builtin)));
-            }
-            let written = objects::replace(context, &request, id, |stored: &AclPolicy| {
-                if stored.rules != policy.rules {
-                    check_rules(&request, &policy)?;
-                }
-                Ok(policy.clone())
-            });
-            Ok(with_warning(written.await?, &policy))
-        }
-        "DELETE" => {
-            objects::delete::<AclPolicy>(context, &request, id, AclCommand::DeletePolicy(id)).await
-        }
-        _ => objects::show::<AclPolicy>(context, &request, AclQuery::Policy(id)).await,
+async fn get(context: &Context, request: &Request) -> Result<Response, Error> {
+    let id = objects::id_in_path::<AclPolicy>(request.rest())?;
+    objects::show::<AclPolicy>(context, request, AclQuery::Policy(id)).await
+}
+
+async fn update(context: &Context, request: &Request) -> Result<Response, Error> {
+    let id = objects::id_in_path::<AclPolicy>(request.rest())?;
+    let sent: Body = decode_body(context, request).await?;
+    if !sent.id.is_empty() && sent.id != request.rest() {
+        return Err(Error::bad_request(
+            "Policy ID in URL and payload do not match",
+        ));
     }
+    let policy = sent.into_policy(id);
+    if let Some(builtin) = AclPolicy::builtin().iter().find(|row| row.id == id) {
+        refuse_change(builtin, &policy)?;
+        return Ok(context.json(&request.params, &PolicyView::of(builtin)));
+    }
+    let written = objects::replace(context, request, id, |stored: &AclPolicy| {
+        if stored.rules != policy.rules {
+            check_rules(request, &policy)?;
+        }
+        Ok(policy.clone())
+    });
+    Ok(with_warning(written.await?, &policy))
+}
+
+async fn delete(context: &Context, request: &Request) -> Result<Response, Error> {
+    let id = objects::id_in_path::<AclPolicy>(request.rest())?;
+    objects::delete::<AclPolicy>(context, request, id, AclCommand::DeletePolicy(id)).await
 }
 
 /// Rejects any change to a built-in policy. Writing it back unchanged is allowed.

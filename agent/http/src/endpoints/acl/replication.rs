@@ -3,13 +3,19 @@
 use serde::Serialize;
 use uuid::Uuid;
 
-use super::{Acl, AclAnswer, AclQuery, read_acl_now};
+use super::{AclAnswer, AclQuery, read_acl_now};
 use crate::Context;
+use crate::endpoint::Permission::Public;
+use crate::endpoint::{Endpoint, Limit, endpoint};
 use crate::endpoints::connect::time;
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::Response;
 use agent_acl::replication::ReplicationStatus;
+
+pub(crate) const ENDPOINTS: &[Endpoint] = &[endpoint!(GET, "/v1/acl/replication", Public, show)
+    .needs_acls()
+    .limit(Limit::Exempt)];
 
 /// `/v1/acl/replication`.
 #[derive(Serialize)]
@@ -27,7 +33,7 @@ struct View<'a> {
     last_error_message: &'a str,
 }
 
-pub(super) async fn show(context: &Context, request: &Request) -> Result<Response, Error> {
+async fn show(context: &Context, request: &Request) -> Result<Response, Error> {
     const NEVER: &str = "0001-01-01T00:00:00Z";
     let at = |time_ms: Option<u64>| time_ms.map_or_else(|| NEVER.to_owned(), time);
     let copying = if context.is_of_primary() {
@@ -56,38 +62,6 @@ pub(super) async fn show(context: &Context, request: &Request) -> Result<Respons
         last_error_message: &copying.error,
     };
     Ok(context.json(&request.params, &view))
-}
-
-/// Whether a request writes objects that are replicated from the primary datacenter. Token routes are not covered, because their
-/// handlers make that decision.
-pub(super) fn is_of_primary(route: Acl, method: &str) -> bool {
-    let is_read = matches!(method, "GET" | "HEAD");
-    match route {
-        Acl::Bootstrap | Acl::PolicyCreate | Acl::Policy | Acl::RoleCreate | Acl::Role => !is_read,
-        Acl::Login
-        | Acl::OidcAuthUrl
-        | Acl::OidcCallback
-        | Acl::OidcMethods
-        | Acl::Logout
-        | Acl::Replication
-        | Acl::Tokens
-        | Acl::TokenCreate
-        | Acl::TokenSelf
-        | Acl::Token
-        | Acl::Policies
-        | Acl::PolicyByName
-        | Acl::Roles
-        | Acl::RoleByName
-        | Acl::AuthMethods
-        | Acl::AuthMethodCreate
-        | Acl::AuthMethod
-        | Acl::BindingRules
-        | Acl::BindingRuleCreate
-        | Acl::BindingRule
-        | Acl::TemplatedPolicies
-        | Acl::TemplatedPolicyByName
-        | Acl::TemplatedPolicyPreview => false,
-    }
 }
 
 /// The API of the primary datacenter, if the request's datacenter replicates from it.

@@ -10,11 +10,40 @@ use super::{
     GrantsBody, GrantsView, LinkBody, NodeBody, ServiceBody, TemplatedBody, changed_again,
     decode_body, hash_of_role, parse_id, read_acl,
 };
+use super::{READ, WRITE};
 use crate::Context;
+use crate::endpoint::{Datacenter, Endpoint, endpoint};
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::Response;
 use agent_state::{AclAnswer, AclCommand, AclQuery, AclRole};
+
+pub(crate) const ENDPOINTS: &[Endpoint] = &[
+    endpoint!(GET, "/v1/acl/roles", READ, list)
+        .params(&["policy"])
+        .blocks()
+        .acl_objects(),
+    endpoint!(PUT, "/v1/acl/role", WRITE, create)
+        .acl_objects()
+        .datacenter(Datacenter::AclSource),
+    endpoint!(
+        GET,
+        "/v1/acl/role/name/",
+        READ,
+        objects::show_named::<AclRole>
+    )
+    .blocks()
+    .acl_objects(),
+    endpoint!(GET, "/v1/acl/role/", READ, get)
+        .blocks()
+        .acl_objects(),
+    endpoint!(PUT, "/v1/acl/role/", WRITE, update)
+        .acl_objects()
+        .datacenter(Datacenter::AclSource),
+    endpoint!(DELETE, "/v1/acl/role/", WRITE, delete)
+        .acl_objects()
+        .datacenter(Datacenter::AclSource),
+];
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
@@ -122,7 +151,7 @@ impl Body {
     }
 }
 
-pub(super) async fn list(context: &Context, request: &Request) -> Result<Response, Error> {
+async fn list(context: &Context, request: &Request) -> Result<Response, Error> {
     let policy = request.params.non_empty("policy");
     let policy = policy.map(|id| parse_id(id, "policy ID")).transpose()?;
     let (answer, headers) = read_acl(context, &request.params, AclQuery::Roles(policy)).await?;
@@ -132,34 +161,32 @@ pub(super) async fn list(context: &Context, request: &Request) -> Result<Respons
     Ok(headers.add_to(context.json(&request.params, &views)))
 }
 
-pub(super) async fn create(context: &Context, mut request: Request) -> Result<Response, Error> {
-    let body: Body = decode_body(context, &mut request).await?;
+async fn create(context: &Context, request: &Request) -> Result<Response, Error> {
+    let body: Body = decode_body(context, request).await?;
     objects::refuse_id::<AclRole>(&body.id)?;
     let role = body.into_role(context, context.random().uuid()).await?;
-    let written = objects::write(context, &request, role, 0).await?;
+    let written = objects::write(context, request, role, 0).await?;
     written.ok_or_else(changed_again)
 }
 
-pub(super) async fn one(
-    context: &Context,
-    mut request: Request,
-    rest: String,
-) -> Result<Response, Error> {
-    let id = objects::id_in_path::<AclRole>(&rest)?;
-    match request.method.as_str() {
-        "PUT" => {
-            let sent: Body = decode_body(context, &mut request).await?;
-            if !sent.id.is_empty() && sent.id != rest {
-                return Err(Error::bad_request(
-                    "Role ID in URL and payload do not match",
-                ));
-            }
-            let role = sent.into_role(context, id).await?;
-            objects::replace(context, &request, id, |_| Ok(role.clone())).await
-        }
-        "DELETE" => {
-            objects::delete::<AclRole>(context, &request, id, AclCommand::DeleteRole(id)).await
-        }
-        _ => objects::show::<AclRole>(context, &request, AclQuery::Role(id)).await,
+async fn get(context: &Context, request: &Request) -> Result<Response, Error> {
+    let id = objects::id_in_path::<AclRole>(request.rest())?;
+    objects::show::<AclRole>(context, request, AclQuery::Role(id)).await
+}
+
+async fn update(context: &Context, request: &Request) -> Result<Response, Error> {
+    let id = objects::id_in_path::<AclRole>(request.rest())?;
+    let sent: Body = decode_body(context, request).await?;
+    if !sent.id.is_empty() && sent.id != request.rest() {
+        return Err(Error::bad_request(
+            "Role ID in URL and payload do not match",
+        ));
     }
+    let role = sent.into_role(context, id).await?;
+    objects::replace(context, request, id, |_| Ok(role.clone())).await
+}
+
+async fn delete(context: &Context, request: &Request) -> Result<Response, Error> {
+    let id = objects::id_in_path::<AclRole>(request.rest())?;
+    objects::delete::<AclRole>(context, request, id, AclCommand::DeleteRole(id)).await
 }

@@ -7,14 +7,29 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use uuid::Uuid;
 
+use super::READ;
 use super::decode_body;
 use super::policies::PolicyView;
 use crate::Context;
+use crate::endpoint::{Endpoint, OtherParams, endpoint};
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::Response;
 use agent_acl::{TEMPLATES, Template, template, templates_of};
 use agent_state::{AclGrants, AclPolicy};
+
+pub(crate) const ENDPOINTS: &[Endpoint] = &[
+    // Templates are compiled into the binary, so no server is involved.
+    endpoint!(GET, "/v1/acl/templated-policies", READ, list)
+        .blocks()
+        .needs_acls(),
+    endpoint!(GET, "/v1/acl/templated-policy/name/", READ, named)
+        .blocks()
+        .needs_acls(),
+    endpoint!(POST, "/v1/acl/templated-policy/preview/", READ, preview)
+        .other_params(OtherParams::Ignored)
+        .needs_acls(),
+];
 
 /// The JSON schema of the variables of a template that takes a name.
 const NAMED: &str = r#"{"type":"object","properties":{"name":{"type":"string","minLength":1}},"required":["name"]}"#;
@@ -39,11 +54,11 @@ impl View {
     }
 }
 
-pub(super) fn list(context: &Context, request: &Request) -> Response {
+async fn list(context: &Context, request: &Request) -> Result<Response, Error> {
     let all = TEMPLATES
         .iter()
         .map(|template| (template.name, View::of(template)));
-    context.json(&request.params, &all.collect::<BTreeMap<_, _>>())
+    Ok(context.json(&request.params, &all.collect::<BTreeMap<_, _>>()))
 }
 
 fn find(name: &str) -> Result<&'static Template, Error> {
@@ -56,24 +71,22 @@ fn find(name: &str) -> Result<&'static Template, Error> {
     })
 }
 
-pub(super) fn named(context: &Context, request: &Request, name: &str) -> Result<Response, Error> {
+async fn named(context: &Context, request: &Request) -> Result<Response, Error> {
+    let name = request.rest();
     Ok(context.json(&request.params, &View::of(find(name)?)))
 }
 
 /// Renders the policy that the template would give to a token.
-pub(super) async fn preview(
-    context: &Context,
-    mut request: Request,
-    name: &str,
-) -> Result<Response, Error> {
+async fn preview(context: &Context, request: &Request) -> Result<Response, Error> {
     #[derive(Default, Deserialize)]
     #[serde(default)]
     struct Variables {
         name: String,
     }
+    let name = request.rest();
     let template = find(name)?;
     let variables = if template.is_named() {
-        decode_body(context, &mut request).await?
+        decode_body(context, request).await?
     } else {
         Variables::default()
     };

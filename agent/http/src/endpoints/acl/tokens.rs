@@ -15,8 +15,11 @@ use super::{
     GrantsBody, GrantsView, IGNORED_FIELDS, Link, LinkBody, NodeBody, ServiceBody, TemplatedBody,
     change, changed_again, decode_body, hash, links, parse_id, read_acl, read_acl_now, replication,
 };
+use super::{READ, WRITE};
 use crate::Context;
 use crate::blocking::Headers;
+use crate::endpoint::Permission::CheckedByServer;
+use crate::endpoint::{Datacenter, Endpoint, Limit, endpoint};
 use crate::endpoints::connect::time;
 use crate::error::{Error, wrong_method};
 use crate::json::{self, JsonDuration};
@@ -26,6 +29,31 @@ use agent_state::{
     ANONYMOUS_ACCESSOR, ANONYMOUS_SECRET, AclAnswer, AclCommand, AclGrants, AclPolicy, AclQuery,
     AclRole, AclToken, GLOBAL_MANAGEMENT, TokenFilter,
 };
+
+pub(crate) const ENDPOINTS: &[Endpoint] = &[
+    // The reset index protects the bootstrap.
+    endpoint!(PUT, "/v1/acl/bootstrap", CheckedByServer, bootstrap)
+        .needs_acls()
+        .datacenter(Datacenter::AclSource),
+    endpoint!(GET, "/v1/acl/tokens", READ, list)
+        .params(&["policy", "role", "authmethod", "servicename"])
+        .blocks()
+        .acl_objects(),
+    // The handlers of writes choose the datacenter, because a token may be local.
+    endpoint!(PUT, "/v1/acl/token", WRITE, create).acl_objects(),
+    // A token may always read itself.
+    endpoint!(GET, "/v1/acl/token/self", CheckedByServer, own)
+        .params(&["expanded"])
+        .blocks()
+        .needs_acls()
+        .limit(Limit::Exempt),
+    endpoint!(GET, "/v1/acl/token/", READ, get)
+        .params(&["expanded"])
+        .blocks()
+        .acl_objects(),
+    endpoint!(PUT, "/v1/acl/token/", WRITE, update).acl_objects(),
+    endpoint!(DELETE, "/v1/acl/token/", WRITE, delete).acl_objects(),
+];
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
@@ -212,8 +240,8 @@ impl Body {
     }
 }
 
-/// `PUT /v1/acl/bootstrap`: creates the first token.
-pub(super) async fn bootstrap(context: &Context, mut request: Request) -> Result<Response, Error> {
+/// Creates the first token.
+async fn bootstrap(context: &Context, request: &Request) -> Result<Response, Error> {
     #[derive(Debug, Default, Deserialize)]
     #[serde(default)]
     struct Sent {
@@ -262,7 +290,7 @@ pub(super) async fn bootstrap(context: &Context, mut request: Request) -> Result
     Ok(context.json(&request.params, &view))
 }
 
-pub(super) async fn list(context: &Context, request: &Request) -> Result<Response, Error> {
+async fn list(context: &Context, request: &Request) -> Result<Response, Error> {
     let params = &request.params;
     let id = |name: &str, what: &str| {
         let given = params.non_empty(name);
@@ -295,8 +323,8 @@ pub(super) async fn list(context: &Context, request: &Request) -> Result<Respons
     Ok(headers.add_to(context.json(params, &views)))
 }
 
-pub(super) async fn create(context: &Context, mut request: Request) -> Result<Response, Error> {
-    let sent: Body = decode_body(context, &mut request).await?;
+async fn create(context: &Context, request: &Request) -> Result<Response, Error> {
+    let sent: Body = decode_body(context, request).await?;
     let primary = if sent.local {
         None
     } else {
@@ -320,12 +348,11 @@ pub(super) async fn create(context: &Context, mut request: Request) -> Result<Re
     if token.secret.is_empty() {
         token.secret = context.random().uuid().to_string();
     }
-    let written = objects::write(context, &request, token, 0).await?;
+    let written = objects::write(context, request, token, 0).await?;
     written.ok_or_else(|| Error::internal("Invalid Token: AccessorID is already in use"))
 }
 
-/// `GET /v1/acl/token/self`.
-pub(super) async fn own(context: &Context, request: &Request) -> Result<Response, Error> {
+async fn own(context: &Context, request: &Request) -> Result<Response, Error> {
     let query = AclQuery::SecretToken(context.node().secret());
     show(context, request, query).await
 }
@@ -411,63 +438,65 @@ async fn expanded(
     Ok(headers.add_to(context.json(&request.params, &view)))
 }
 
-pub(super) async fn one(
-    context: &Context,
-    mut request: Request,
-    rest: String,
-) -> Result<Response, Error> {
-    if rest.is_empty() {
-        return Err(Error::bad_request("Missing token AccessorID"));
+/// The end of the path that copies a token.
+const CLONE: &str = "/clone";
+
+fn accessor_in_path(request: &Request) -> Result<Uuid, Error> {
+    parse_id(&request.name("Missing token AccessorID")?, "AccessorID")
+}
+
+async fn get(context: &Context, request: &Request) -> Result<Response, Error> {
+    if request.rest().ends_with(CLONE) {
+        return Ok(wrong_method("GET", &["PUT"]));
     }
-    if let Some(id) = rest.strip_suffix("/clone") {
-        return match request.method.as_str() {
-            "PUT" => {
-                let accessor = parse_id(id, "AccessorID")?;
-                let owner = replication::owner(context, accessor).await?;
-                clone(owner.as_ref().unwrap_or(context), request, accessor).await
-            }
-            method => Ok(wrong_method(method, &["PUT"])),
-        };
+    let accessor = accessor_in_path(request)?;
+    show(context, request, AclQuery::Token(accessor)).await
+}
+
+async fn update(context: &Context, request: &Request) -> Result<Response, Error> {
+    if let Some(id) = request.rest().strip_suffix(CLONE) {
+        let accessor = parse_id(id, "AccessorID")?;
+        let owner = replication::owner(context, accessor).await?;
+        return clone(owner.as_ref().unwrap_or(context), request, accessor).await;
     }
 
-    let accessor = parse_id(&rest, "AccessorID")?;
-    let owner = match request.method.as_str() {
-        "PUT" | "DELETE" => replication::owner(context, accessor).await?,
-        _ => None,
-    };
+    let accessor = accessor_in_path(request)?;
+    let owner = replication::owner(context, accessor).await?;
     let context = owner.as_ref().unwrap_or(context);
-    match request.method.as_str() {
-        "PUT" => {
-            let sent: Body = decode_body(context, &mut request).await?;
-            if !sent.accessorid.is_empty() && !sent.accessorid.eq_ignore_ascii_case(&rest) {
-                return Err(Error::bad_request(
-                    "Token Accessor ID in URL and payload do not match",
-                ));
-            }
-            let now_ms = context.unix_ms();
-            let end = sent.end(now_ms)?;
-            let name = sent.name.clone();
-            let token = sent.into_token(context, end).await?;
-            objects::replace(context, &request, accessor, |known: &AclToken| {
-                // Keep the stored name if the request has none, so that older clients do not erase it.
-                let name = name.as_ref().unwrap_or(&known.name).clone();
-                let token = token.clone();
-                updated(known, AclToken { name, ..token })
-            })
-            .await
-        }
-        "DELETE" => {
-            let known = objects::find_to_delete::<AclToken>(context, accessor).await?;
-            if known.secret == context.node().secret() {
-                return Err(Error::bad_request(
-                    "Deletion of the request's authorization token is not permitted",
-                ));
-            }
-            change(context, AclCommand::DeleteTokens(vec![accessor])).await?;
-            Ok(context.json(&request.params, &true))
-        }
-        _ => show(context, &request, AclQuery::Token(accessor)).await,
+    let sent: Body = decode_body(context, request).await?;
+    if !sent.accessorid.is_empty() && !sent.accessorid.eq_ignore_ascii_case(request.rest()) {
+        return Err(Error::bad_request(
+            "Token Accessor ID in URL and payload do not match",
+        ));
     }
+    let now_ms = context.unix_ms();
+    let end = sent.end(now_ms)?;
+    let name = sent.name.clone();
+    let token = sent.into_token(context, end).await?;
+    objects::replace(context, request, accessor, |known: &AclToken| {
+        // Keep the stored name if the request has none, so that older clients do not erase it.
+        let name = name.as_ref().unwrap_or(&known.name).clone();
+        let token = token.clone();
+        updated(known, AclToken { name, ..token })
+    })
+    .await
+}
+
+async fn delete(context: &Context, request: &Request) -> Result<Response, Error> {
+    if request.rest().ends_with(CLONE) {
+        return Ok(wrong_method("DELETE", &["PUT"]));
+    }
+    let accessor = accessor_in_path(request)?;
+    let owner = replication::owner(context, accessor).await?;
+    let context = owner.as_ref().unwrap_or(context);
+    let known = objects::find_to_delete::<AclToken>(context, accessor).await?;
+    if known.secret == context.node().secret() {
+        return Err(Error::bad_request(
+            "Deletion of the request's authorization token is not permitted",
+        ));
+    }
+    change(context, AclCommand::DeleteTokens(vec![accessor])).await?;
+    Ok(context.json(&request.params, &true))
 }
 
 /// Applies an update to a token. Refuses changes of immutable fields.
@@ -504,7 +533,7 @@ fn differs_from_clone(clone: &AclToken, sent: &AclToken) -> bool {
         || (has_grants && (&sent.grants, &sent.roles) != (&clone.grants, &clone.roles))
 }
 
-async fn clone(context: &Context, mut request: Request, accessor: Uuid) -> Result<Response, Error> {
+async fn clone(context: &Context, request: &Request, accessor: Uuid) -> Result<Response, Error> {
     let body = request.json_body(context.settings()).await?;
     let sent: Body = if body.trim_ascii().is_empty() {
         Body::default()
@@ -541,6 +570,6 @@ async fn clone(context: &Context, mut request: Request, accessor: Uuid) -> Resul
             "A clone has the permissions, locality and expiration time of its original: create a new token if these must differ",
         ));
     }
-    let written = objects::write(context, &request, token, 0).await?;
+    let written = objects::write(context, request, token, 0).await?;
     written.ok_or_else(changed_again)
 }

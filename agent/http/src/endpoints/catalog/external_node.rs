@@ -20,7 +20,7 @@ pub(super) async fn register(context: &Context, command: Command) -> Result<(), 
         Command::Register(rows) if rows.node.id.is_some() => Some(rows.clone()),
         _ => None,
     };
-    let mut outcome = context.propose(command).await?;
+    let mut outcome = context.write(command).await?;
     if let (
         Outcome::Error {
             code: Refusal::NodeNameTaken,
@@ -46,10 +46,10 @@ pub(crate) async fn transact(context: &Context, ops: Vec<TxnOp>) -> Result<Outco
         .iter()
         .any(|op| matches!(op, TxnOp::Node { node, .. } if node.id.is_some()))
     {
-        return Ok(context.propose(Command::Txn(ops)).await?);
+        return Ok(context.write(Command::Txn(ops)).await?);
     }
 
-    let errors = match context.propose(Command::Txn(ops.clone())).await? {
+    let errors = match context.write(Command::Txn(ops.clone())).await? {
         Outcome::TxnFailed(errors) => errors,
         outcome => return Ok(outcome),
     };
@@ -74,7 +74,7 @@ pub(crate) async fn transact(context: &Context, ops: Vec<TxnOp>) -> Result<Outco
         return Ok(Outcome::TxnFailed(errors));
     }
 
-    let mut outcome = context.propose(Command::Txn(repeated)).await?;
+    let mut outcome = context.write(Command::Txn(repeated)).await?;
     match &mut outcome {
         Outcome::Txn(results) => {
             let is_removal = |node: &Node| node.id.is_none() && freed.contains(&*fold(&node.node));
@@ -151,5 +151,5 @@ async fn replace_id(context: &Context, rows: Register) -> Result<Option<Outcome>
             ..check
         }),
     }));
-    Ok(Some(context.propose(Command::Txn(ops)).await?))
+    Ok(Some(context.write(Command::Txn(ops)).await?))
 }

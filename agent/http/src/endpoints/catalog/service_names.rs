@@ -2,54 +2,63 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use futures::future::ready;
 use serde::{Serialize, Serializer};
 
-use super::{node_meta, unexpected};
+use super::node_meta;
 use crate::Context;
-use crate::blocking::Headers;
-use crate::render::{Kept, Shape, read_and_render};
-use crate::request::{Params, Request};
+use crate::error::Error;
+use crate::render::{Shape, list_or_catalog};
+use crate::request::Request;
 use crate::response::Response;
 use crate::result_filter::ResultFilter;
-use crate::server::ResponseFuture;
 use agent_node::WholeCatalog;
 use agent_state::filter::schema;
 use agent_state::views::CatalogService;
-use agent_state::{Answer, Node, PREFETCH_ROWS, Query, Service, prefetch};
+use agent_state::{Node, PREFETCH_ROWS, Service, prefetch, queries};
 
-pub(crate) fn services(context: &Context, request: Request) -> ResponseFuture<'_> {
-    let params = request.params;
-    let parsed = ResultFilter::from_params(&params, &schema::SERVICE_NODE).map(|filter| {
-        let meta = node_meta(&params);
-        let query = if filter.matches_all() {
-            Query::Services { meta }
+pub(super) async fn services(context: &Context, request: &Request) -> Result<Response, Error> {
+    let params = &request.params;
+    let selection = Selection(ResultFilter::from_params(params, &schema::SERVICE_NODE)?);
+    let shape = Some(Shape::ServiceNames);
+    let from_catalog = |store: WholeCatalog<'_>| {
+        let meta = node_meta(params);
+        Some(if selection.0.matches_all() && meta.is_empty() {
+            context.compact_json(params, &AllNames(store))
         } else {
-            Query::Instances { meta }
-        };
-        (query, Selection(filter))
-    });
-    read_and_render(context, params, parsed, Some(Shape::ServiceNames), show)
+            context.compact_json(params, &selection.names(store.instances(&meta)))
+        })
+    };
+
+    if selection.0.matches_all() {
+        let query = queries::services(node_meta(params));
+        list_or_catalog(
+            context,
+            params,
+            &query,
+            shape,
+            from_catalog,
+            async |names| Ok(context.json(params, &names)),
+        )
+        .await
+    } else {
+        let query = queries::instances(node_meta(params));
+        list_or_catalog(
+            context,
+            params,
+            &query,
+            shape,
+            from_catalog,
+            async |found| {
+                let instances = found.iter().map(|entry| (&*entry.node, &*entry.service));
+                Ok(context.compact_json(params, &selection.names(instances)))
+            },
+        )
+        .await
+    }
 }
 
 /// The filter that selects the instances whose names and tags are listed.
 struct Selection(ResultFilter);
-
-impl Kept for Selection {
-    fn render_from_catalog(
-        &self,
-        context: &Context,
-        params: &Params,
-        store: WholeCatalog<'_>,
-    ) -> Option<Response> {
-        let meta = node_meta(params);
-        Some(if self.0.matches_all() && meta.is_empty() {
-            context.compact_json(params, &AllNames(store))
-        } else {
-            context.compact_json(params, &self.names(store.instances(&meta)))
-        })
-    }
-}
 
 impl Selection {
     fn names<'a>(
@@ -86,24 +95,4 @@ impl Serialize for AllNames<'_> {
             Some((name, tags.collect::<Vec<&str>>()))
         }))
     }
-}
-
-fn show(
-    context: &Context,
-    params: Params,
-    selection: Selection,
-    answer: Answer,
-    headers: Headers,
-) -> ResponseFuture<'_> {
-    let response = match &answer {
-        Answer::Services(services) => context.json(&params, services),
-        Answer::ServiceNodes(instances) => {
-            let instances = instances
-                .iter()
-                .map(|instance| (&*instance.node, &*instance.service));
-            context.compact_json(&params, &selection.names(instances))
-        }
-        _ => return Box::pin(ready(Err(unexpected()))),
-    };
-    Box::pin(ready(Ok(headers.add_to(response))))
 }

@@ -8,6 +8,8 @@ use uuid::Uuid;
 
 use crate::Context;
 use crate::blocking::check_scope;
+use crate::endpoint::Permission::Diagnosis;
+use crate::endpoint::{Endpoint, Limit, RemoteCheck, endpoint};
 use crate::endpoints::autopilot;
 use crate::endpoints::connect::time;
 use crate::error::Error;
@@ -22,12 +24,20 @@ use agent_state::{HistoryEntry, HistoryEvent, RunStage};
 use agent_types::access::Access;
 use agent_types::diagnosis::{CatalogHealth, Problem, Survivor};
 
+pub(crate) const ENDPOINTS: &[Endpoint] =
+    &[
+        endpoint!(GET, "/v1/internal/ui/cluster", Diagnosis, cluster)
+            .params(&["activity"])
+            .remote_check(RemoteCheck::OperatorRead)
+            .limit(Limit::Exempt),
+    ];
+
 /// Timeout for collecting `?activity`.
 const ACTIVITY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Reports the cluster's servers, problems with their remedies, certificates and history. Works without a leader.
-pub(crate) async fn cluster(context: &Context, request: &Request) -> Result<Response, Error> {
-    check_scope(context.settings(), &request.params)?;
+async fn cluster(context: &Context, request: &Request) -> Result<Response, Error> {
+    check_scope(&request.params)?;
     let observed = context
         .node()
         .observe_cluster(context.permissions())

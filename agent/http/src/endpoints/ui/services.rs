@@ -11,24 +11,30 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::time::{Instant, sleep_until};
 
-use super::infos;
 use super::instances::InstanceCounts;
 use super::summary::{Summary, summaries};
 use crate::Context;
 use crate::blocking::{Read, read_now};
-use crate::endpoints::catalog::unexpected;
+use crate::endpoint::Permission::CheckedByServer;
+use crate::endpoint::{Endpoint, endpoint};
 use crate::error::Error;
 use crate::request::{Params, Request};
 use crate::response::{Body, Response};
 use crate::result_filter::ResultFilter;
-use crate::server::ResponseFuture;
 use agent_node::WholeCatalog;
 use agent_state::entries::central_config::Modes;
 use agent_state::entries::gateways::{API, INGRESS, TERMINATING};
 use agent_state::filter::schema;
 use agent_state::name::fold;
 use agent_state::views::HealthView;
-use agent_state::{Answer, NodeInfo, Query, ServiceHealth};
+use agent_state::{NodeInfo, ServiceHealth, queries};
+
+pub(crate) const ENDPOINTS: &[Endpoint] =
+    &[
+        endpoint!(GET, "/v1/internal/ui/services", CheckedByServer, services)
+            .params(&["filter", "health"])
+            .blocks(),
+    ];
 
 /// Time without a request after which the summaries are dropped. Longer than the blocking queries of a page.
 const UNUSED_TIME_MAX: Duration = Duration::from_secs(120);
@@ -98,41 +104,38 @@ fn summaries_of(store: WholeCatalog<'_>, name: &str) -> Vec<SharedSummary> {
 ///
 /// With `?health`, which Consul does not have, the filter selects the services that have a matching instance, each summary
 /// covers the whole service, and `Instances` counts its instances by health.
-pub(crate) fn services(context: &Context, request: Request) -> ResponseFuture<'_> {
-    let params = request.params;
-    Box::pin(async move {
-        let filter = ResultFilter::from_params(&params, &schema::SERVICE_HEALTH)?;
-        let query = Query::NodeInfos { node: None };
-        let read = Read::new(context, &params, &query)?;
-        let found = read.find(context, &query).await?;
-        if found.is_large(&query) {
-            agent_env::move_to_pool().await;
-        }
+async fn services(context: &Context, request: &Request) -> Result<Response, Error> {
+    let params = &request.params;
+    let filter = ResultFilter::from_params(params, &schema::SERVICE_HEALTH)?;
+    let query = queries::node_infos(None);
+    let read = Read::new(context, params, query.query())?;
+    let found = read.find(context, query.query()).await?;
+    if found.is_large(query.query()) {
+        agent_env::move_to_pool().await;
+    }
 
-        let mut headers = read.headers(context, &found, found.index(&query));
-        let mut memory = None;
-        let mut services = match found.whole_catalog() {
-            Some(store) if filter.matches_all() => context.summaries().of(store),
-            _ => {
-                memory = Some(context.memory().reserve(found.bytes(&query)).await);
-                let reply = found.reply(&query).await;
-                headers = headers.filtered(context, reply.filtered);
-                let nodes = infos(reply.answer)?;
-                if params.has("health") {
-                    whole_summaries(&nodes, &filter)
-                } else {
-                    summaries_of_nodes(&nodes, &filter)
-                }
+    let mut headers = read.headers(context, &found, found.index(query.query()));
+    let mut memory = None;
+    let mut services = match found.whole_catalog() {
+        Some(store) if filter.matches_all() => context.summaries().of(store),
+        _ => {
+            memory = Some(context.memory().reserve(found.bytes(query.query())).await);
+            let reply = found.reply(query.query()).await.typed::<Vec<NodeInfo>>()?;
+            headers = headers.filtered(context, reply.filtered);
+            if params.has("health") {
+                whole_summaries(&reply.answer, &filter)
+            } else {
+                summaries_of_nodes(&reply.answer, &filter)
             }
-        };
-
-        apply_central_modes(context, &params, &mut services).await?;
-        let response = with_gateways(context, &params, services).await?;
-        if let (Body::List(list), Some(memory)) = (&response.body, memory) {
-            list.hold(memory, None);
         }
-        Ok(headers.add_to(response))
-    })
+    };
+
+    apply_central_modes(context, params, &mut services).await?;
+    let response = with_gateways(context, params, services).await?;
+    if let (Body::List(list), Some(memory)) = (&response.body, memory) {
+        list.hold(memory, None);
+    }
+    Ok(headers.add_to(response))
 }
 
 fn summaries_of_nodes(nodes: &[NodeInfo], filter: &ResultFilter) -> Vec<SharedSummary> {
@@ -171,11 +174,7 @@ async fn apply_central_modes(
     }
     let mut modes = Modes::default();
     for kind in ["proxy-defaults", "service-defaults"] {
-        let kind = kind.to_owned();
-        let Answer::Entries(entries) = read_now(context, params, Query::Entries { kind }).await?
-        else {
-            return Err(unexpected());
-        };
+        let entries = read_now(context, params, queries::entries(kind.to_owned())).await?;
         entries.iter().for_each(|entry| modes.add(entry));
     }
     for summary in services {
@@ -200,11 +199,7 @@ async fn with_gateways(
             continue;
         }
         let gateway = summary.name.to_string();
-        let Answer::GatewayServices(linked) =
-            read_now(context, params, Query::GatewayServices { gateway }).await?
-        else {
-            return Err(unexpected());
-        };
+        let linked = read_now(context, params, queries::gateway_services(gateway)).await?;
         Arc::make_mut(summary)
             .gateway_config
             .associated_service_count = linked.len();

@@ -6,11 +6,20 @@ use saphyr_parser::{Event, Marker, Parser};
 use serde::Serialize;
 
 use crate::Context;
+use crate::endpoint::Permission::CheckedByHandler;
+use crate::endpoint::{Endpoint, OtherParams, endpoint};
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::Response;
 use agent_acl::{Access, Resource};
 use agent_types::document;
+
+pub(crate) const ENDPOINTS: &[Endpoint] =
+    &[
+        endpoint!(POST, "/v1/internal/ui/syntax/", CheckedByHandler, syntax)
+            .params(&["format"])
+            .other_params(OtherParams::Ignored),
+    ];
 
 /// The first error in a text. Line and column start at 1; columns count characters.
 #[derive(Debug, PartialEq, Eq, Serialize)]
@@ -23,12 +32,9 @@ struct SyntaxError {
 
 /// Responds with the first syntax error in the body, or `null`. Parsing is costly, so the request needs write permission on the
 /// key and is limited to the maximum value size.
-pub(crate) async fn syntax(
-    context: &Context,
-    mut request: Request,
-    key: String,
-) -> Result<Response, Error> {
-    context.authorize(Resource::Key, &key, Access::Write)?;
+async fn syntax(context: &Context, request: &Request) -> Result<Response, Error> {
+    let key = request.rest();
+    context.authorize(Resource::Key, key, Access::Write)?;
     let check = match request.params.get("format") {
         Some("hcl") => check_hcl,
         Some("yaml") => check_yaml,

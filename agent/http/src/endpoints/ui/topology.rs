@@ -2,37 +2,57 @@
 
 use std::collections::BTreeMap;
 
-use futures::future::ready;
 use serde::Serialize;
 
 use super::summary::{Summary, summaries};
 use crate::Context;
-use crate::blocking::Headers;
-use crate::endpoints::catalog::{named, unexpected};
+use crate::blocking::read;
+use crate::endpoint::Permission::CheckedByServer;
+use crate::endpoint::{Endpoint, endpoint};
 use crate::error::Error;
-use crate::render::read_and_render;
-use crate::request::{Params, Request};
-use crate::server::ResponseFuture;
+use crate::request::Request;
+use crate::response::Response;
 use agent_state::entries::gateways::{GatewayService, INGRESS};
 use agent_state::entries::intentions::{self, Intention};
 use agent_state::topology::{Decision, Source, TopologyRequest};
-use agent_state::{
-    Answer, GatewayBackend, GraphAnswer, GraphQuery, Query, ServiceTopology, TopologySide,
-};
+use agent_state::{GatewayBackend, ServiceTopology, TopologySide, queries};
 
-/// `GET .../service-topology/NAME`: the upstreams and downstreams of a service.
-pub(crate) fn topology(context: &Context, request: Request, name: String) -> ResponseFuture<'_> {
-    let params = request.params;
-    let default_allow = context.intentions_allow_by_default();
-    let asked = named(name, "Missing service name").and_then(|service| {
-        let asked = TopologyRequest {
-            ingress: is_ingress(params.get("kind"))?,
-            default_allow,
-            service,
-        };
-        Ok((Query::Graph(GraphQuery::Topology(asked)), ()))
+pub(crate) const ENDPOINTS: &[Endpoint] = &[
+    endpoint!(
+        GET,
+        "/v1/internal/ui/service-topology/",
+        CheckedByServer,
+        topology
+    )
+    .params(&["kind"])
+    .blocks(),
+    endpoint!(
+        GET,
+        "/v1/internal/ui/gateway-services-nodes/",
+        CheckedByServer,
+        gateway_services
+    )
+    .blocks(),
+    endpoint!(
+        GET,
+        "/v1/internal/ui/gateway-intentions/",
+        CheckedByServer,
+        gateway_intentions
+    )
+    .blocks(),
+];
+
+/// The upstreams and downstreams of a service.
+async fn topology(context: &Context, request: &Request) -> Result<Response, Error> {
+    let params = &request.params;
+    let query = queries::topology(TopologyRequest {
+        service: request.name("Missing service name")?,
+        ingress: is_ingress(params.get("kind"))?,
+        default_allow: context.intentions_allow_by_default(),
     });
-    read_and_render(context, params, asked, None, show_topology)
+    let (found, headers) = read(context, params, &query).await?;
+    let view = TopologyView::of(&found, context.datacenter(), headers.is_filtered());
+    Ok(headers.add_to(context.json(params, &view)))
 }
 
 /// Whether `?kind=` is an ingress gateway. The only other supported kind is the empty one.
@@ -45,23 +65,6 @@ fn is_ingress(kind: Option<&str>) -> Result<bool, Error> {
         ))),
         None => Err(Error::bad_request("Missing service kind")),
     }
-}
-
-fn show_topology(
-    context: &Context,
-    params: Params,
-    (): (),
-    answer: Answer,
-    headers: Headers,
-) -> ResponseFuture<'_> {
-    let shown = match answer {
-        Answer::Graph(GraphAnswer::Topology(found)) => {
-            let view = TopologyView::of(&found, context.datacenter(), headers.is_filtered());
-            Ok(headers.add_to(context.json(&params, &view)))
-        }
-        _ => Err(unexpected()),
-    };
-    Box::pin(ready(shown))
 }
 
 /// The response of `/v1/internal/ui/service-topology/`.
@@ -150,36 +153,16 @@ impl<'a> IntentionView<'a> {
     }
 }
 
-/// `GET .../gateway-services-nodes/GATEWAY`: the services that a gateway exposes, with their addresses.
-pub(crate) fn gateway_services(
-    context: &Context,
-    request: Request,
-    name: String,
-) -> ResponseFuture<'_> {
-    let asked = named(name, "Missing gateway name")
-        .map(|gateway| (Query::Graph(GraphQuery::Gateway { gateway }), ()));
-    read_and_render(context, request.params, asked, None, show_gateway_services)
-}
-
-fn show_gateway_services(
-    context: &Context,
-    params: Params,
-    (): (),
-    answer: Answer,
-    headers: Headers,
-) -> ResponseFuture<'_> {
-    let shown = match answer {
-        Answer::Graph(GraphAnswer::Gateway(found)) => {
-            let datacenter = context.datacenter();
-            let domains = &context.settings().dns_domains;
-            let shown = found
-                .iter()
-                .map(|backend| behind(backend, datacenter, domains));
-            Ok(headers.add_to(context.json(&params, &shown.collect::<Vec<_>>())))
-        }
-        _ => Err(unexpected()),
-    };
-    Box::pin(ready(shown))
+/// The services that a gateway exposes, with their addresses.
+async fn gateway_services(context: &Context, request: &Request) -> Result<Response, Error> {
+    let query = queries::gateway_backends(request.name("Missing gateway name")?);
+    let (found, headers) = read(context, &request.params, &query).await?;
+    let domains = &context.settings().dns_domains;
+    let shown: Vec<_> = found
+        .iter()
+        .map(|backend| behind(backend, context.datacenter(), domains))
+        .collect();
+    Ok(headers.add_to(context.json(&request.params, &shown)))
 }
 
 fn behind<'a>(backend: &'a GatewayBackend, datacenter: &str, domains: &[String]) -> Summary<'a> {
@@ -219,37 +202,11 @@ fn addresses(said: &GatewayService, datacenter: &str, domains: &[String]) -> Vec
     hosts.iter().map(address).collect()
 }
 
-/// `GET .../gateway-intentions/GATEWAY`: the intentions for the services that a gateway exposes.
-pub(crate) fn gateway_intentions(
-    context: &Context,
-    request: Request,
-    name: String,
-) -> ResponseFuture<'_> {
-    let asked = named(name, "Missing gateway name")
-        .map(|gateway| (Query::Graph(GraphQuery::Intentions { gateway }), ()));
-    read_and_render(
-        context,
-        request.params,
-        asked,
-        None,
-        show_gateway_intentions,
-    )
-}
-
-fn show_gateway_intentions(
-    context: &Context,
-    params: Params,
-    (): (),
-    answer: Answer,
-    headers: Headers,
-) -> ResponseFuture<'_> {
-    let shown = match answer {
-        Answer::Entries(entries) => {
-            let found = intentions::all(&entries);
-            let shown: Vec<_> = found.iter().map(Intention::show).collect();
-            Ok(headers.add_to(context.json(&params, &shown)))
-        }
-        _ => Err(unexpected()),
-    };
-    Box::pin(ready(shown))
+/// The intentions for the services that a gateway exposes.
+async fn gateway_intentions(context: &Context, request: &Request) -> Result<Response, Error> {
+    let query = queries::gateway_intentions(request.name("Missing gateway name")?);
+    let (entries, headers) = read(context, &request.params, &query).await?;
+    let found = intentions::all(&entries);
+    let shown: Vec<_> = found.iter().map(Intention::show).collect();
+    Ok(headers.add_to(context.json(&request.params, &shown)))
 }

@@ -5,7 +5,7 @@
 use serde_json::{Map, Value};
 
 use crate::request::Params;
-use crate::server::route::{ENDPOINTS, PathMatch, match_path, with_single_slashes};
+use crate::server::route::{PathMatch, ROUTES, match_path, with_single_slashes};
 use agent_types::percent;
 
 /// The placeholder for redacted text.
@@ -94,8 +94,8 @@ pub(super) fn endpoint(raw_path: &str, token: &str) -> Option<Endpoint> {
     };
     let mut after_success = None;
     let safe = match match_path(&path) {
-        PathMatch::Endpoint(_, "") | PathMatch::MissingSlash => path.clone(),
-        PathMatch::Endpoint(at, rest) => match (ENDPOINTS[at].pattern, without(rest, token)) {
+        PathMatch::Route(_, "") | PathMatch::MissingSlash => path.clone(),
+        PathMatch::Route(at, rest) => match (ROUTES[at].path, without(rest, token)) {
             // These paths take ACL identifiers, where users sometimes paste secrets by mistake.
             (pattern @ ("/v1/acl/token/" | "/v1/agent/token/"), rest) => {
                 after_success = Some(shorten(format!("{pattern}{rest}"), PATH_CHARS_MAX));
@@ -121,10 +121,7 @@ pub(super) fn endpoint(raw_path: &str, token: &str) -> Option<Endpoint> {
         PathMatch::NotFound => {
             let family = path.strip_prefix("/v1/")?.split('/').next()?;
             let start = format!("/v1/{family}/");
-            if ENDPOINTS
-                .iter()
-                .any(|known| known.pattern.starts_with(&start))
-            {
+            if ROUTES.iter().any(|known| known.path.starts_with(&start)) {
                 format!("{start}{HIDDEN}")
             } else {
                 format!("/v1/{HIDDEN}")
