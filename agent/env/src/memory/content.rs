@@ -8,6 +8,9 @@ const PAGE: usize = 4096;
 /// Number of bytes that a disk writes atomically.
 const SECTOR: usize = 512;
 
+/// A comparison with this page is fast in a debug build too, unlike a loop over the bytes.
+static ZEROS: [u8; PAGE] = [0; PAGE];
+
 type Pages = BTreeMap<u64, Arc<[u8; PAGE]>>;
 
 /// The content of one file in two versions: as seen by readers, and as stored on the medium.
@@ -79,7 +82,7 @@ impl Content {
             let (page, at, count) = locate(offset + done as u64, data.len() - done);
             let source = &data[done..done + count];
             done += count;
-            if !self.live.contains_key(&page) && source.iter().all(|byte| *byte == 0) {
+            if !self.live.contains_key(&page) && source == &ZEROS[..count] {
                 continue;
             }
             let bytes = self.live.entry(page).or_insert_with(|| Arc::new([0; PAGE]));
