@@ -1,8 +1,8 @@
 use super::*;
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn token_list_rejects_more_than_one_filter() {
-    let bench = TestServer::with_acls();
+    let bench = TestServer::with_acls().await;
     let all = bench.get("/v1/acl/tokens?policy=&servicename=web").await;
     assert_eq!(all.status, 200, "{all:?}");
     let role = Uuid::from_u128(1);
@@ -13,9 +13,9 @@ async fn token_list_rejects_more_than_one_filter() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn deleting_a_missing_object_returns_404() {
-    let bench = TestServer::with_acls();
+    let bench = TestServer::with_acls().await;
     let id = Uuid::from_u128(0xaa).to_string();
     let id = id.as_str();
     for (path, key, what) in [
@@ -35,9 +35,9 @@ async fn deleting_a_missing_object_returns_404() {
     assert_eq!(bench.delete(&path).await.status, 404);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn creating_an_auth_method_again_replaces_it_and_keeps_its_rules() {
-    let bench = TestServer::with_acls();
+    let bench = TestServer::with_acls().await;
     let method = |description: &str| {
         let config = json!({"JWKSURL": "https://127.0.0.1:1"});
         json!({"Name": "ci", "Type": "jwt", "Description": description, "Config": config})
@@ -56,9 +56,9 @@ async fn creating_an_auth_method_again_replaces_it_and_keeps_its_rules() {
     assert_eq!(rules[0]["BindName"], "web");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn policies_are_sorted_by_name() {
-    let bench = TestServer::with_acls();
+    let bench = TestServer::with_acls().await;
     for name in ["zoo", "Mouse", "ant"] {
         let body = json!({"Name": name, "Rules": ""}).to_string();
         assert_eq!(bench.put("/v1/acl/policy", body).await.status, 200);
@@ -78,9 +78,9 @@ async fn policies_are_sorted_by_name() {
     assert_eq!(names, wanted);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_case_of_an_accessor_id_does_not_matter() {
-    let bench = TestServer::with_acls();
+    let bench = TestServer::with_acls().await;
     let id = "aaaaaaaa-0000-0000-0000-000000000001";
     let body = json!({"AccessorID": id}).to_string();
     assert_eq!(bench.put("/v1/acl/token", &body).await.status, 200);

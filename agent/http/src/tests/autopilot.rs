@@ -1,13 +1,44 @@
 use super::*;
+use agent_leader::autopilot::ServerHealth;
 
 const CONFIGURATION: &str = "/v1/operator/autopilot/configuration";
 
-#[tokio::test]
+impl TestServer {
+    /// Makes the only other voter respond more slowly than autopilot allows. Returns the health of both servers.
+    pub(super) async fn make_unhealthy(&self, voter: &Self) -> [ServerHealth; 2] {
+        voter.set_delay(Duration::from_millis(20));
+        let strict = r#"{"LastContactThreshold": "1ms"}"#;
+        self.put(CONFIGURATION, strict).await.is(200, "true");
+        until("b is unhealthy", async || {
+            !self.node.health().await.unwrap().healthy
+        })
+        .await;
+        self.node
+            .health()
+            .await
+            .unwrap()
+            .servers
+            .try_into()
+            .unwrap()
+    }
+}
+
+/// The time of a server's last change of health, in whole seconds.
+pub(super) fn stable_since(server: &ServerHealth) -> String {
+    let time = jiff::Timestamp::from_second(server.stable_since_ms.cast_signed() / 1000);
+    time.unwrap().strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_configuration_has_consuls_shape_and_defaults() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
+    let first = bench.get(CONFIGURATION).await.json()["CreateIndex"]
+        .as_u64()
+        .unwrap();
+    assert!((1..=bench.last_index()).contains(&first));
     bench.get(CONFIGURATION).await.is(
         200,
-        r#"{"CleanupDeadServers":true,"LastContactThreshold":"200ms","MaxTrailingLogs":250,"MinQuorum":0,"ServerStabilizationTime":"0s","RedundancyZoneTag":"","DisableUpgradeMigration":false,"UpgradeVersionTag":"","CreateIndex":0,"ModifyIndex":0}"#,
+        &format!(r#"{{"CleanupDeadServers":true,"LastContactThreshold":"200ms","MaxTrailingLogs":250,"MinQuorum":0,"ServerStabilizationTime":"0s","RedundancyZoneTag":"","DisableUpgradeMigration":false,"UpgradeVersionTag":"","CreateIndex":{first},"ModifyIndex":{first}}}"#),
     );
     let sent = r#"{"cleanupDeadServers":false,"LastContactThreshold":"1.5s","ServerStabilizationTime":2000000000,"MinQuorum":3,"RedundancyZoneTag":"zone"}"#;
     bench.put(CONFIGURATION, sent).await.is(200, "true");
@@ -25,12 +56,13 @@ async fn the_configuration_has_consuls_shape_and_defaults() {
     bench.put(&cas(index), "{}").await.is(200, "true");
     let shown = bench.get(CONFIGURATION).await.json();
     assert_eq!(shown["CleanupDeadServers"], true);
-    assert_eq!(shown["CreateIndex"].as_u64(), Some(index));
+    assert_eq!(shown["CreateIndex"].as_u64(), Some(first));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_invalid_configuration_is_refused() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
+    let before = bench.get(CONFIGURATION).await.body;
     for (path, body, status, text) in [
         ("", "{", 400, "Error parsing autopilot config: "),
         (
@@ -62,15 +94,35 @@ async fn an_invalid_configuration_is_refused() {
         assert_eq!(got.status, status, "{body}: {}", got.body);
         assert!(got.body.starts_with(text), "{body}: {}", got.body);
     }
-    assert_eq!(bench.get(CONFIGURATION).await.json()["ModifyIndex"], 0);
+    bench.get(CONFIGURATION).await.is(200, &before);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn health_and_state_have_consuls_shape() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
+    let [leader, slow] = bench.make_unhealthy(&bench.add_voter(2).await).await;
+    let entry = |server: &ServerHealth, number: u8, name: &str, is_leader: bool| {
+        let version = agent_types::version::VERSION;
+        let contact = server.last_contact.unwrap().as_millis();
+        let contact = if is_leader {
+            "0s".to_owned()
+        } else {
+            format!("{contact}ms")
+        };
+        let ServerHealth {
+            last_term,
+            last_index,
+            ..
+        } = server;
+        let since = stable_since(server);
+        format!(
+            r#"{{"ID":"00000000-0000-0000-0000-00000000000{number}","Name":"{name}","Address":"127.0.0.{number}:8300","SerfStatus":"alive","Version":"{version}","Leader":{is_leader},"LastContact":"{contact}","LastTerm":{last_term},"LastIndex":{last_index},"Healthy":{is_leader},"Voter":true,"StableSince":"{since}"}}"#
+        )
+    };
+    let servers = [entry(&leader, 1, "a", true), entry(&slow, 2, "b", false)].join(",");
     bench.get("/v1/operator/autopilot/health").await.is(
         429,
-        r#"{"Healthy":false,"FailureTolerance":0,"Servers":[{"ID":"00000000-0000-0000-0000-000000000001","Name":"s1","Address":"127.0.0.1:8300","SerfStatus":"alive","Version":"1.19.0","Leader":true,"LastContact":"0s","LastTerm":2,"LastIndex":90,"Healthy":true,"Voter":true,"StableSince":"2020-11-06T13:51:44Z"},{"ID":"00000000-0000-0000-0000-000000000003","Name":"s3","Address":"127.0.0.3:8300","SerfStatus":"alive","Version":"1.19.0","Leader":false,"LastContact":"3ms","LastTerm":2,"LastIndex":90,"Healthy":false,"Voter":true,"StableSince":"2020-11-06T13:51:44Z"}]}"#,
+        &format!(r#"{{"Healthy":false,"FailureTolerance":0,"Servers":[{servers}]}}"#),
     );
     let state = bench.get("/v1/operator/autopilot/state").await;
     assert_eq!(state.status, 200);

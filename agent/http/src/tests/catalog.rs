@@ -4,14 +4,15 @@ const WEB: &str = r#"{"Node":"n","Address":"10.0.0.1","ID":"00000000-0000-0000-0
     "Service":{"Service":"web","ID":"web1","Tags":["v1","primary"],"Port":80,"Meta":{"Ver":"2"}},
     "Checks":[{"Name":"node check","Status":"passing"},{"CheckID":"c1","ServiceID":"web1","Status":"warning"}]}"#;
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn registered_services_are_returned_in_consuls_json_format() {
-    let bench = TestServer::new();
+    let bench = TestServer::with_empty_catalog().await;
     bench.put("/v1/catalog/register", WEB).await.is(200, "true");
-    let node = r#"{"ID":"00000000-0000-0000-0000-000000000007","Node":"n","Address":"10.0.0.1","Datacenter":"dc1","TaggedAddresses":null,"Meta":{"Rack":"1"},"CreateIndex":2,"ModifyIndex":2}"#;
-    let service = r#"{"ID":"web1","Service":"web","Tags":["v1","primary"],"Address":"","Meta":{"Ver":"2"},"Port":80,"Weights":{"Passing":1,"Warning":1},"EnableTagOverride":false,"Proxy":{"Mode":"","MeshGateway":{},"Expose":{}},"Connect":{},"PeerName":"","CreateIndex":2,"ModifyIndex":2}"#;
-    let check = r#"{"Node":"n","CheckID":"c1","Name":"","Status":"warning","Notes":"","Output":"","ServiceID":"web1","ServiceName":"web","ServiceTags":["v1","primary"],"Type":"","Interval":"","Timeout":"","ExposedPort":0,"Definition":{},"CreateIndex":2,"ModifyIndex":2}"#;
-    let node_check = r#"{"Node":"n","CheckID":"node check","Name":"node check","Status":"passing","Notes":"","Output":"","ServiceID":"","ServiceName":"","ServiceTags":[],"Type":"","Interval":"","Timeout":"","ExposedPort":0,"Definition":{},"CreateIndex":2,"ModifyIndex":2}"#;
+    let index = bench.last_index();
+    let node = r#"{"ID":"00000000-0000-0000-0000-000000000007","Node":"n","Address":"10.0.0.1","Datacenter":"dc1","TaggedAddresses":null,"Meta":{"Rack":"1"},"CreateIndex":$INDEX,"ModifyIndex":$INDEX}"#;
+    let service = r#"{"ID":"web1","Service":"web","Tags":["v1","primary"],"Address":"","Meta":{"Ver":"2"},"Port":80,"Weights":{"Passing":1,"Warning":1},"EnableTagOverride":false,"Proxy":{"Mode":"","MeshGateway":{},"Expose":{}},"Connect":{},"PeerName":"","CreateIndex":$INDEX,"ModifyIndex":$INDEX}"#;
+    let check = r#"{"Node":"n","CheckID":"c1","Name":"","Status":"warning","Notes":"","Output":"","ServiceID":"web1","ServiceName":"web","ServiceTags":["v1","primary"],"Type":"","Interval":"","Timeout":"","ExposedPort":0,"Definition":{},"CreateIndex":$INDEX,"ModifyIndex":$INDEX}"#;
+    let node_check = r#"{"Node":"n","CheckID":"node check","Name":"node check","Status":"passing","Notes":"","Output":"","ServiceID":"","ServiceName":"","ServiceTags":[],"Type":"","Interval":"","Timeout":"","ExposedPort":0,"Definition":{},"CreateIndex":$INDEX,"ModifyIndex":$INDEX}"#;
     for (path, expected) in [
         ("catalog/nodes", format!("[{node}]")),
         ("catalog/nodes?node-meta=Rack:1", format!("[{node}]")),
@@ -22,7 +23,7 @@ async fn registered_services_are_returned_in_consuls_json_format() {
         ("catalog/node-services/n", format!(r#"{{"Node":{node},"Services":[{service}]}}"#)),
         (
             "catalog/service/web?tag=V1&tag=primary",
-            r#"[{"ID":"00000000-0000-0000-0000-000000000007","Node":"n","Address":"10.0.0.1","Datacenter":"dc1","TaggedAddresses":null,"NodeMeta":{"Rack":"1"},"ServiceKind":"","ServiceID":"web1","ServiceName":"web","ServiceTags":["v1","primary"],"ServiceAddress":"","ServiceWeights":{"Passing":1,"Warning":1},"ServiceMeta":{"Ver":"2"},"ServicePort":80,"ServiceSocketPath":"","ServiceEnableTagOverride":false,"ServiceProxy":{"Mode":"","MeshGateway":{},"Expose":{}},"ServiceConnect":{},"ServiceLocality":null,"CreateIndex":2,"ModifyIndex":2}]"#.into(),
+            r#"[{"ID":"00000000-0000-0000-0000-000000000007","Node":"n","Address":"10.0.0.1","Datacenter":"dc1","TaggedAddresses":null,"NodeMeta":{"Rack":"1"},"ServiceKind":"","ServiceID":"web1","ServiceName":"web","ServiceTags":["v1","primary"],"ServiceAddress":"","ServiceWeights":{"Passing":1,"Warning":1},"ServiceMeta":{"Ver":"2"},"ServicePort":80,"ServiceSocketPath":"","ServiceEnableTagOverride":false,"ServiceProxy":{"Mode":"","MeshGateway":{},"Expose":{}},"ServiceConnect":{},"ServiceLocality":null,"CreateIndex":$INDEX,"ModifyIndex":$INDEX}]"#.into(),
         ),
         ("catalog/service/web?tag=other", "[]".into()),
         ("catalog/service/web?node-meta=Rack:2", "[]".into()),
@@ -39,8 +40,8 @@ async fn registered_services_are_returned_in_consuls_json_format() {
         ("health/service/web?node-meta=Rack:2", "[]".into()),
     ] {
         let got = bench.get(&format!("/v1/{path}")).await;
-        assert_eq!(got.body, expected, "{path}");
-        assert_eq!((got.status, got.index()), (200, 2), "{path}");
+        assert_eq!(got.body, expected.replace("$INDEX", &index.to_string()), "{path}");
+        assert_eq!((got.status, got.index()), (200, index), "{path}");
         assert_eq!(got.header("x-consul-effective-consistency"), "leader", "{path}");
     }
     bench
@@ -57,9 +58,9 @@ async fn registered_services_are_returned_in_consuls_json_format() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn unknown_nodes_and_services_return_the_same_empty_responses_as_in_consul() {
-    let bench = TestServer::new();
+    let bench = TestServer::with_empty_catalog().await;
     for (path, body) in [
         ("catalog/nodes", "[]"),
         ("catalog/services", "{}"),
@@ -75,13 +76,13 @@ async fn unknown_nodes_and_services_return_the_same_empty_responses_as_in_consul
     ] {
         let got = bench.get(&format!("/v1/{path}")).await;
         got.is(200, body);
-        assert_eq!(got.index(), 1, "{path}");
+        assert!((1..=bench.last_index()).contains(&got.index()), "{path}");
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn deregistering_removes_the_service_the_check_or_the_node() {
-    let bench = TestServer::new();
+    let bench = TestServer::with_empty_catalog().await;
     bench.put("/v1/catalog/register", WEB).await.is(200, "true");
     let deregister = "/v1/catalog/deregister";
     bench
@@ -110,7 +111,21 @@ async fn deregistering_removes_the_service_the_check_or_the_node() {
     bench.get("/v1/catalog/nodes").await.is(200, "[]");
 
     // A node name that older versions accepted can still be deregistered.
-    bench.register("n\n");
+    let register = agent_state::Register {
+        node: agent_state::Node {
+            node: "n\n".into(),
+            address: "127.0.0.1".into(),
+            ..Default::default()
+        },
+        skip_node_update: false,
+        services: Vec::new(),
+        checks: Vec::new(),
+    };
+    bench.apply(Command::Register(Box::new(register))).await;
+    assert_eq!(
+        bench.get("/v1/catalog/nodes").await.json()[0]["Node"],
+        "n\n"
+    );
     bench
         .put(deregister, r#"{"Node":"n\n"}"#)
         .await
@@ -118,9 +133,9 @@ async fn deregistering_removes_the_service_the_check_or_the_node() {
     bench.get("/v1/catalog/nodes").await.is(200, "[]");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn bad_requests_are_refused_with_consuls_messages() {
-    let bench = TestServer::new();
+    let bench = TestServer::with_empty_catalog().await;
     let register = "/v1/catalog/register";
     let deregister = "/v1/catalog/deregister";
     for (path, body, status, text) in [
@@ -216,10 +231,10 @@ async fn bad_requests_are_refused_with_consuls_messages() {
     bench.get("/v1/catalog/nodes").await.is(200, "[]");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn skip_node_update_needs_no_address() {
-    let bench = TestServer::new();
-    bench.register("n");
+    let bench = TestServer::new().await;
+    bench.register("n").await;
     let body = r#"{"Node":"n","SkipNodeUpdate":true,"Service":{"Service":"web"}}"#;
     bench
         .put("/v1/catalog/register", body)
@@ -232,9 +247,9 @@ async fn skip_node_update_needs_no_address() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn out_of_range_weights_are_replaced_by_the_default() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     for (given, stored) in [([5, 0], [5, 0]), ([0, 3], [1, 1]), ([1, 65_536], [1, 1])] {
         let weights =
             |[passing, warning]: [u32; 2]| json!({"Passing": passing, "Warning": warning});
@@ -247,9 +262,9 @@ async fn out_of_range_weights_are_replaced_by_the_default() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn filters_select_results() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     bench.put("/v1/catalog/register", WEB).await.is(200, "true");
     let other = r#"{"Node":"m","Address":"10.0.0.2","Service":{"Service":"web","ID":"web2","Tags":["v2"],"Port":81}}"#;
     bench
@@ -322,9 +337,9 @@ async fn filters_select_results() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn checks_are_filtered_by_node_meta() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     bench.put("/v1/catalog/register", WEB).await.is(200, "true");
     for (path, found) in [
         ("health/state/any?node-meta=Rack:1", 2),
@@ -341,9 +356,9 @@ async fn checks_are_filtered_by_node_meta() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn blocking_mesh_queries_wake_only_for_mesh_changes() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let register = |name: &str, more: &str| {
         format!(r#"{{"Node":"n","Address":"10.0.0.1","Service":{{"Service":"{name}"{more}}}}}"#)
     };
@@ -362,27 +377,35 @@ async fn blocking_mesh_queries_wake_only_for_mesh_changes() {
     let waiting = bench.get(&path);
     let change = async {
         // Registering the service itself does not change the index of its mesh instances.
-        for (body, connected) in [
-            (register("web", ""), index),
-            (register("db", ""), index),
-            (proxy(2), index + 3),
+        bench.until_a_query_waits().await;
+        for (body, is_in_mesh) in [
+            (register("web", ""), false),
+            (register("db", ""), false),
+            (proxy(2), true),
         ] {
             bench
                 .put("/v1/catalog/register", body)
                 .await
                 .is(200, "true");
             let now = bench.get("/v1/health/connect/web").await;
-            assert_eq!(now.index(), connected);
+            assert_eq!(
+                now.index(),
+                if is_in_mesh {
+                    bench.last_index()
+                } else {
+                    index
+                }
+            );
         }
     };
     let (woken, ()) = tokio::join!(waiting, change);
     assert_eq!(woken.json()[0]["Service"]["Port"], 2);
-    assert_eq!(woken.index(), index + 3);
+    assert_eq!(woken.index(), bench.last_index());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn missing_check_type_is_derived_from_the_check_definition() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let body = json!({"Node": "n", "Address": "10.0.0.1", "Checks": [
         {"CheckID": "a", "Definition": {"HTTP": "", "TCP": "10.0.0.1:80", "Interval": "5s"}},
         {"CheckID": "b", "Type": "mine", "Definition": {"TCP": "10.0.0.1:80"}},
@@ -396,9 +419,9 @@ async fn missing_check_type_is_derived_from_the_check_definition() {
     assert_eq!(types, ["tcp", "mine", ""]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn registration_rejects_values_that_typed_clients_cannot_decode() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let register = async |what: &str, fields: Value| {
         let body = json!({"Node": "n", "Address": "10.0.0.1", what: fields});
         bench.put("/v1/catalog/register", body.to_string()).await
@@ -432,9 +455,9 @@ async fn registration_rejects_values_that_typed_clients_cannot_decode() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn service_locality_is_shown_in_catalog_and_health() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let locality = json!({"Region": "r1", "Zone": "z1"});
     let body = json!({"Node": "n", "Address": "10.0.0.1",
         "Service": {"Service": "web", "Locality": locality}});
@@ -447,9 +470,9 @@ async fn service_locality_is_shown_in_catalog_and_health() {
     assert_eq!(shown[0]["Service"]["Locality"], locality);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn named_ports_are_shown_in_every_service_response() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let ports = json!([{"Name": "http", "Port": 8080, "Default": true}, {"Name": "metrics", "Port": 9090, "Default": false}]);
     let service = json!({"Service": "web", "ID": "web", "Ports": ports});
     let body = json!({"Node": "n", "Address": "10.0.0.1", "Service": service});
@@ -488,9 +511,9 @@ async fn named_ports_are_shown_in_every_service_response() {
     got.is(400, "one of the Ports must be marked as Default");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn session_check_keeps_its_session_name() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let definition = json!({"SessionName": "monitor"});
     let body = json!({"Node": "n", "Address": "10.0.0.1",
         "Check": {"CheckID": "alive", "Definition": definition}});
@@ -501,18 +524,18 @@ async fn session_check_keeps_its_session_name() {
     assert_eq!(shown[0]["Definition"], definition);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_deregistration_by_service_name_does_not_remove_the_node() {
-    let bench = TestServer::new();
+    let bench = TestServer::with_empty_catalog().await;
     bench.put("/v1/catalog/register", WEB).await.is(200, "true");
     let body = r#"{"Node":"n","ServiceName":"web"}"#;
     assert_eq!(bench.put("/v1/catalog/deregister", body).await.status, 400);
     assert_eq!(bench.get("/v1/catalog/nodes").await.json()[0]["Node"], "n");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn null_tags_and_meta_become_empty_strings_and_extension_arguments_keep_their_case() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let proxy = json!({"EnvoyExtensions": [{"Name": "builtin/lua", "Arguments": {"Script": "x"}}]});
     let service = json!({"Service": "s", "Tags": [null], "Meta": {"a": null}, "Proxy": proxy});
     let body = json!({"Node": "n", "Address": "10.0.0.1", "Service": service}).to_string();
@@ -526,9 +549,9 @@ async fn null_tags_and_meta_become_empty_strings_and_extension_arguments_keep_th
     assert_eq!(shown["Proxy"]["EnvoyExtensions"], proxy["EnvoyExtensions"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn node_deregistration_is_refused_if_other_fields_do_not_match() {
-    let bench = TestServer::new();
+    let bench = TestServer::with_empty_catalog().await;
     for (field, value, status, nodes_left) in [
         ("Name", "web", 400, 1),
         ("ID", "web1", 400, 1),
@@ -547,9 +570,9 @@ async fn node_deregistration_is_refused_if_other_fields_do_not_match() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn deregistration_with_a_misspelt_service_field_is_refused_among_many_unknown_fields() {
-    let bench = TestServer::new();
+    let bench = TestServer::with_empty_catalog().await;
     bench.put("/v1/catalog/register", WEB).await.is(200, "true");
     let unknown: String = (0..20).map(|n| format!(r#""a{n}": 1, "#)).collect();
     let body = format!(r#"{{"Node": "n", {unknown}"Service_Name": "web"}}"#);
@@ -559,9 +582,9 @@ async fn deregistration_with_a_misspelt_service_field_is_refused_among_many_unkn
     assert_eq!(nodes.as_array().unwrap().len(), 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn empty_and_missing_tagged_addresses_are_returned_as_they_were_registered() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     for given in ["{}", "null"] {
         let node = format!(
             r#"{{"Node":"n","Address":"10.0.0.1","TaggedAddresses":{given},"Service":{{"Service":"web"}}}}"#

@@ -7,13 +7,13 @@ const SPLITTER: &str =
 
 /// Starts a server on which every service uses the HTTP protocol, which splitters require.
 async fn speaking_http() -> TestServer {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let entry = r#"{"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}}"#;
     bench.put("/v1/config", entry).await.is(200, "true");
     bench
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_entry_is_written_read_listed_and_removed() {
     let bench = speaking_http().await;
     bench.put("/v1/config", SPLITTER).await.is(200, "true");
@@ -70,9 +70,9 @@ async fn an_entry_is_written_read_listed_and_removed() {
     bench.get("/v1/config/service-splitter").await.is(200, "[]");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn empty_fields_are_shown_where_consul_shows_them() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let gateway = json!({"Kind": "ingress-gateway", "Name": "in",
         "Listeners": [{"Port": 80, "Services": [{"Name": "web"}]}],
         "Defaults": {"MaxConnections": 5}});
@@ -98,7 +98,7 @@ async fn empty_fields_are_shown_where_consul_shows_them() {
     assert_eq!(again, json!([shown]));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn writes_and_deletes_support_cas() {
     let bench = speaking_http().await;
     bench
@@ -131,7 +131,7 @@ async fn writes_and_deletes_support_cas() {
         .is(200, "true");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_change_wakes_blocking_queries() {
     let bench = speaking_http().await;
     let index = bench.get("/v1/config/service-splitter").await.index();
@@ -140,9 +140,9 @@ async fn a_change_wakes_blocking_queries() {
     assert_eq!(woken.json()[0]["Name"], "web");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn bad_requests_are_refused_with_consuls_messages() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     bench
         .put("/v1/config", "{")
         .await
@@ -193,24 +193,33 @@ async fn bad_requests_are_refused_with_consuls_messages() {
     bench.get("/v1/config/service-splitter").await.is(200, "[]");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn config_entries_are_part_of_a_snapshot() {
     let bench = speaking_http().await;
     bench.put("/v1/config", SPLITTER).await.is(200, "true");
-    let saved = bench.fake.shared.load().encode();
-    let store = Store::decode(&saved).unwrap();
-    assert!(store == *bench.fake.shared.load());
+    let store = bench.store().await;
+    assert!(Store::decode(&store.encode()).unwrap() == store);
     let query = Query::Entries {
         kind: String::new(),
     };
-    assert_eq!(store.query(&query), bench.fake.shared.load().query(&query));
+    let agent_state::Answer::Entries(saved) = store.query(&query) else {
+        panic!("no entries")
+    };
+    let mut saved: Value = saved
+        .iter()
+        .map(|entry| agent_state::entries::show(entry))
+        .collect();
+    // Only the API adds this field.
+    saved[0]["AccessLogs"] = json!({});
+    let listed = bench.get("/v1/config/").await;
+    assert_eq!(saved.as_array().unwrap().len(), 2);
     assert_eq!(
-        store.index_of(&query),
-        bench.fake.shared.load().index_of(&query)
+        (saved, store.index_of(&query)),
+        (listed.json(), listed.index())
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn route_status_is_derived_from_other_entries_and_never_stored() {
     let bench = speaking_http().await;
     let route = json!({"Kind": "http-route", "Name": "r", "Parents": [{"Name": "edge"}], "Rules": [{"Services": [{"Name": "web"}]}]});
@@ -242,9 +251,9 @@ async fn route_status_is_derived_from_other_entries_and_never_stored() {
     assert_eq!(all[0]["Status"], json!({"Conditions": null}));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn unapplied_fields_are_listed_in_a_bounded_warning_header() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let extensions = vec![json!({"Name": "builtin/lua"}); 100];
     let entry = json!({"Kind": "service-defaults", "Name": "web", "EnvoyExtensions": extensions});
     let written = bench.put("/v1/config", entry.to_string()).await;
@@ -260,9 +269,16 @@ async fn unapplied_fields_are_listed_in_a_bounded_warning_header() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn rate_limited_client_can_write_intentions_but_not_service_defaults() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
+    let clients = json!([{"Address": "127.0.0.1", "Rate": 0}]);
+    let limit = json!({"Kind": "rate-limit", "Name": "global", "Config": {"Clients": clients}});
+    bench
+        .put("/v1/config", limit.to_string())
+        .await
+        .is(200, "true");
+    settle().await;
     for (body, status) in [
         (r#"{"Kind":"service-defaults","Name":"a"}"#, 429),
         (
@@ -270,9 +286,6 @@ async fn rate_limited_client_can_write_intentions_but_not_service_defaults() {
             200,
         ),
     ] {
-        assert_eq!(
-            bench.put("/v1/config?token=limited", body).await.status,
-            status
-        );
+        assert_eq!(bench.put("/v1/config", body).await.status, status);
     }
 }

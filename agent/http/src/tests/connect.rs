@@ -1,6 +1,6 @@
 //! `/v1/connect/ca` and `/v1/agent/connect`.
 
-use agent_ca::{self as ca, Leaf, settings as ca_settings, spiffe};
+use agent_ca::spiffe;
 use agent_state::CaRoot;
 
 use super::*;
@@ -8,44 +8,19 @@ use super::*;
 const ROOTS: &str = "/v1/connect/ca/roots";
 const CONFIGURATION: &str = "/v1/connect/ca/configuration";
 const AUTHORIZE: &str = "/v1/agent/connect/authorize";
-const CLUSTER: Uuid = Uuid::from_u128(5);
-
-/// Issues a leaf certificate for the fake node, always with the same index.
-pub(super) fn leaf(store: &Store, service: &str) -> Result<(SharedLeaf, bool), NodeError> {
-    let config = ca::current(store)?;
-    let root = store.ca_roots().iter().find(|root| root.active);
-    root.ok_or(ca::Error::Uninitialized)?;
-    let name = spiffe::of_service(&spiffe::trust_domain(CLUSTER), "dc1", service);
-    let requested = ca::request(&name)?;
-    let now = Env::real().clock.unix_ms();
-    let place = ca::SigningScope {
-        is_ingress: false,
-        datacenter: "dc1",
-        domain: "consul",
-    };
-    let signed = ca::sign_with(store, &config, &requested.csr, place, (now, 7))?;
-    let leaf = Leaf {
-        service: service.to_owned(),
-        private_key: requested.private_key,
-        index: 9,
-        made_ms: now,
-        renew_at_ms: now,
-        signed,
-    };
-    Ok((Arc::new(leaf), false))
-}
 
 impl TestServer {
-    /// Gives the cluster its first root.
-    pub(super) fn start_ca(&self) {
-        let given = ca_settings::read(&serde_json::Map::new(), "").unwrap();
-        let env = Env::real();
-        let step = ca::initialize(&given, CLUSTER, env.clock.unix_ms(), &*env.random).unwrap();
-        assert_eq!(self.fake.apply(Command::Ca(step)), Outcome::Bool(true));
+    /// Starts a secondary datacenter that has not reached its primary, and so has no CA.
+    async fn without_ca() -> Self {
+        Self::with(json!({"primary_datacenter": "dc2"})).await
     }
 
-    fn root(&self) -> CaRoot {
-        CaRoot::clone(&self.fake.shared.load().ca_roots()[0])
+    async fn root(&self) -> CaRoot {
+        CaRoot::clone(&self.store().await.ca_roots()[0])
+    }
+
+    async fn cluster_id(&self) -> Uuid {
+        self.store().await.cluster_id().unwrap()
     }
 }
 
@@ -53,22 +28,21 @@ fn config(config: Value) -> String {
     json!({"Provider": "consul", "Config": config}).to_string()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn roots_are_shown_as_consul_shows_them() {
-    let bench = TestServer::new();
+    let bench = TestServer::without_ca().await;
     let none = json!({"ActiveRootID": "", "TrustDomain": "", "Roots": []});
     assert_eq!(bench.get(ROOTS).await.json(), none);
-    bench.start_ca();
-    let row = bench.root();
+
+    let bench = TestServer::new().await;
+    let cluster = bench.cluster_id().await;
+    let row = bench.root().await;
     for path in [ROOTS, "/v1/agent/connect/ca/roots"] {
         let got = bench.get(path).await;
         assert_eq!(got.index(), row.modify_index);
         let shown = got.json();
         assert_eq!(shown["ActiveRootID"], row.id.as_str());
-        assert_eq!(
-            shown["TrustDomain"],
-            "00000000-0000-0000-0000-000000000005.consul"
-        );
+        assert_eq!(shown["TrustDomain"], format!("{cluster}.consul"));
         let root = shown["Roots"][0].as_object().unwrap();
         let names: Vec<_> = root.keys().map(String::as_str).collect();
         let wanted = [
@@ -92,7 +66,7 @@ async fn roots_are_shown_as_consul_shows_them() {
         for (field, value) in [
             ("ID", json!(row.id)),
             ("Name", json!("Consul CA Primary Cert")),
-            ("ExternalTrustDomain", json!(CLUSTER)),
+            ("ExternalTrustDomain", json!(cluster)),
             ("RootCert", json!(row.root_cert)),
             ("IntermediateCerts", Value::Null),
             ("Active", json!(true)),
@@ -118,10 +92,9 @@ async fn roots_are_shown_as_consul_shows_them() {
     bad.is(400, "The 'pem' query parameter must be a boolean value");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_ca_configuration_that_was_read_can_be_sent_back() {
-    let bench = TestServer::new();
-    bench.start_ca();
+    let bench = TestServer::new().await;
     let with_state = config(json!({"test_state": {"Foo": "bar"}}));
     bench.put(CONFIGURATION, with_state).await.is(200, "");
     let mut shown = bench.get(CONFIGURATION).await.json();
@@ -135,17 +108,16 @@ async fn a_ca_configuration_that_was_read_can_be_sent_back() {
     assert_eq!(changed.status, 400, "{changed:?}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn ca_root_rotation_wakes_blocking_queries() {
-    let bench = TestServer::new();
-    bench.start_ca();
-    let old = bench.root();
+    let bench = TestServer::new().await;
+    let old = bench.root().await;
     let shown = bench.get(CONFIGURATION).await.json();
     assert_eq!(
         shown,
         json!({"Provider": "consul",
                "Config": {"LeafCertTTL": "72h", "IntermediateCertTTL": "8760h", "RootCertTTL": "87600h"},
-               "State": null, "ForceWithoutCrossSigning": false, "CreateIndex": 2, "ModifyIndex": 2})
+               "State": null, "ForceWithoutCrossSigning": false, "CreateIndex": old.create_index, "ModifyIndex": old.create_index})
     );
     // Changing only the leaf TTL does not rotate the root.
     let put = bench
@@ -167,14 +139,15 @@ async fn ca_root_rotation_wakes_blocking_queries() {
     assert!(pem.contains(cross) && pem.ends_with(&old.root_cert));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_invalid_ca_configuration_is_refused() {
-    let bench = TestServer::new();
+    let bench = TestServer::without_ca().await;
     bench
         .get(CONFIGURATION)
         .await
         .is(500, "CA has not finished initializing");
-    bench.start_ca();
+
+    let bench = TestServer::new().await;
     let before = bench.get(CONFIGURATION).await.body;
     for (body, status, why) in [
         (
@@ -225,16 +198,16 @@ async fn an_invalid_ca_configuration_is_refused() {
     assert_eq!(bench.get(CONFIGURATION).await.body, before);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_certificate_is_shown_as_consul_shows_it() {
-    let bench = TestServer::new();
+    let bench = TestServer::without_ca().await;
     let path = "/v1/agent/connect/ca/leaf/web";
     let none = "CA is uninitialized and unable to sign certificates yet: no root certificate";
     bench.get(path).await.is(500, none);
-    bench.start_ca();
-    bench.calls();
+
+    let bench = TestServer::new().await;
     let got = bench.get(path).await;
-    assert_eq!((got.index(), got.header("x-cache")), (9, "MISS"));
+    assert_eq!(got.header("x-cache"), "MISS");
     let shown = got.json();
     let names: Vec<_> = shown.as_object().unwrap().keys().cloned().collect();
     assert_eq!(
@@ -254,7 +227,10 @@ async fn a_certificate_is_shown_as_consul_shows_it() {
     assert_eq!(shown["Service"], "web");
     assert_eq!(
         shown["ServiceURI"],
-        "spiffe://00000000-0000-0000-0000-000000000005.consul/ns/default/dc/dc1/svc/web"
+        format!(
+            "spiffe://{}.consul/ns/default/dc/dc1/svc/web",
+            bench.cluster_id().await
+        )
     );
     assert!(
         shown["PrivateKeyPEM"]
@@ -262,18 +238,29 @@ async fn a_certificate_is_shown_as_consul_shows_it() {
             .unwrap()
             .starts_with("-----BEGIN PRIVATE KEY-----\n")
     );
-    assert_eq!(shown["SerialNumber"], "00:00:00:00:00:00:00:03");
-    bench.get(&format!("{path}?index=8&wait=0")).await;
-    let calls = bench.calls();
-    assert_eq!(calls[0], "leaf web 0 0ns");
-    assert!(calls[1].starts_with("leaf web 8 "), "{calls:?}");
+    assert_eq!(shown["ModifyIndex"], got.index());
+    let serial = shown["SerialNumber"].as_str().unwrap().split(':');
+    let serial: Vec<_> = serial
+        .map(|byte| (byte.len(), u8::from_str_radix(byte, 16).is_ok()))
+        .collect();
+    assert_eq!(serial, [(2, true); 8]);
+
+    // Only a request with the certificate's index waits.
+    for (index, seconds) in [(0, 0), (got.index() - 1, 0), (got.index(), 1)] {
+        let begun = Instant::now();
+        bench
+            .get(&format!("{path}?index={index}&wait=1s"))
+            .await
+            .is(200, &got.body);
+        assert_eq!(begun.elapsed().as_secs(), seconds, "{index}");
+    }
     let missing = bench.get("/v1/agent/connect/ca/leaf/").await;
     missing.is(400, "Missing service name");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn intention_for_a_peer_or_namespace_does_not_allow_the_local_service_of_that_name() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     for field in ["Peer", "SamenessGroup", "Namespace", "Partition"] {
         let sources = json!([{"Name": "web", field: "other", "Action": "allow"}, {"Name": "*", "Action": "deny"}]);
         let entry = json!({"Kind": "service-intentions", "Name": "db", "Sources": sources});
@@ -288,9 +275,9 @@ async fn intention_for_a_peer_or_namespace_does_not_allow_the_local_service_of_t
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn authorize_endpoint_allows_or_denies_according_to_intentions() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let ask = async |source: &str| {
         let uri = spiffe::of_service("any.consul", "dc9", source);
         let body = json!({"Target": "db", "ClientCertURI": uri, "ClientCertSerial": "1"});
@@ -344,7 +331,7 @@ async fn authorize_endpoint_allows_or_denies_according_to_intentions() {
             "ClientCertURI not a valid Connect identifier",
         ),
         (
-            json!({"Target": "db", "ClientCertURI": spiffe::of_authority(CLUSTER)}),
+            json!({"Target": "db", "ClientCertURI": spiffe::of_authority(Uuid::from_u128(5))}),
             "ClientCertURI not a valid Service identifier",
         ),
     ] {
@@ -357,13 +344,9 @@ async fn authorize_endpoint_allows_or_denies_according_to_intentions() {
     broken.is(400, "Request decode failed: unexpected EOF");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn ca_endpoints_fail_when_connect_is_disabled() {
-    let off = Settings {
-        connect: false,
-        ..settings()
-    };
-    let bench = TestServer::with(off);
+    let bench = TestServer::with(json!({"connect": {"enabled": false}})).await;
     let why = "Connect must be enabled in order to use this endpoint";
     for path in [
         ROOTS,

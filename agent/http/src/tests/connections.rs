@@ -1,10 +1,8 @@
-use std::sync::atomic::AtomicU64;
-
 use super::*;
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn wrong_method_returns_the_allow_header() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let got = bench.send("POST", "/v1/kv/a", "").await;
     got.is(405, "method POST not allowed");
     assert_eq!(got.header("allow"), "OPTIONS,GET,PUT,DELETE");
@@ -12,15 +10,15 @@ async fn wrong_method_returns_the_allow_header() {
     let got = bench.send("GET", "/v1/agent/leave", "").await;
     got.is(405, "method GET not allowed");
     assert_eq!(got.header("allow"), "OPTIONS,PUT");
-    assert!(bench.calls().is_empty());
+    assert_eq!(*bench.node.phase().borrow(), agent_node::Phase::Running);
     let got = bench.send("OPTIONS", "/v1/kv/a", "").await;
     got.is(200, "");
     assert_eq!(got.header("allow"), "OPTIONS,GET,PUT,DELETE");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn unknown_paths_are_not_found() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let text = "Invalid URL path: not a recognized HTTP API endpoint";
     for path in ["/v1/zz", "/v2/kv/a", "/v1", "/ui", "/v1/agent/self/"] {
         bench.get(path).await.is(404, text);
@@ -33,9 +31,9 @@ async fn unknown_paths_are_not_found() {
     assert_eq!(got.header("x-consul-default-acl-policy"), "");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn extra_leading_slashes_are_ignored_and_a_missing_slash_redirects() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     for path in ["/v1/kv/a/b", "//v1/kv/a/b", "///v1/kv/a/b"] {
         bench.put(path, "x").await.is(200, "true");
         bench.get(&format!("{path}?raw")).await.is(200, "x");
@@ -46,9 +44,9 @@ async fn extra_leading_slashes_are_ignored_and_a_missing_slash_redirects() {
     bench.get(got.header("location")).await.is(200, r#"["a/"]"#);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn enterprise_headers_are_refused() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     for (header, text) in [
         (
             "X-Consul-Namespace",
@@ -65,9 +63,9 @@ async fn enterprise_headers_are_refused() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn malformed_requests_get_4xx_and_change_nothing() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     for (request, status) in [
         (b"\x16\x03\x01\x02\x00garbage\r\n\r\n".to_vec(), 400),
         (b"GET\r\n\r\n".to_vec(), 400),
@@ -109,9 +107,9 @@ async fn malformed_requests_get_4xx_and_change_nothing() {
     bench.get("/v1/kv/a").await.is(404, "");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn one_connection_carries_many_requests() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let mut stream = bench.connect();
     for i in 0..3 {
         let body = i.to_string();
@@ -134,12 +132,9 @@ async fn one_connection_carries_many_requests() {
         .is(200, r#"["k0","k1","k2"]"#);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn connections_are_limited_per_client() {
-    let bench = TestServer::with(Settings {
-        http_max_conns_per_client: 2,
-        ..settings()
-    });
+    let bench = TestServer::with(json!({"limits": {"http_max_conns_per_client": 2}})).await;
     let held: Vec<_> = (0..2).map(|_| bench.connect()).collect();
     let mut refused = bench.connect();
     let mut response = Vec::new();
@@ -166,32 +161,30 @@ async fn connections_are_limited_per_client() {
     while answered(bench.connect()).await != 200 {}
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_shutdown_answers_blocking_queries_and_then_ends_the_server() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let blocked = async { bench.get("/v1/catalog/services?index=99").await };
     let shutdown = async {
-        while bench.fake.shared.waiting() == 0 {
-            tokio::task::yield_now().await;
-        }
+        bench.until_a_query_waits().await;
         bench.shutdown.cancel();
     };
     let (got, ()) = tokio::join!(blocked, shutdown);
     assert_eq!(got.status, 200);
-    bench.served.await.unwrap();
-    assert_eq!(bench.fake.shared.waiting(), 0);
+    bench.served.clone().await;
+    assert_eq!(bench.waiting(), 0);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_shutdown_answers_a_request_that_closely_follows_a_response() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let request = b"GET /v1/status/leader HTTP/1.1\r\nHost: x\r\n\r\n";
     let mut stream = bench.connect();
     stream.write_all(request).await.unwrap();
     assert_ne!(stream.read(&mut [0; 4096]).await.unwrap(), 0);
 
     bench.shutdown.cancel();
-    tokio::time::sleep(Duration::from_millis(100)).await;
+    sleep(Duration::from_millis(100)).await;
     stream.write_all(request).await.unwrap();
     let mut response = String::new();
     stream.read_to_string(&mut response).await.unwrap();
@@ -199,28 +192,24 @@ async fn a_shutdown_answers_a_request_that_closely_follows_a_response() {
     assert!(response.contains("Connection: close"), "{response}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_disconnected_client_ends_its_blocking_query() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let mut stream = bench.connect();
     stream
         .write_all(b"GET /v1/kv/a?index=99 HTTP/1.1\r\nHost: x\r\n\r\n")
         .await
         .unwrap();
-    while bench.fake.shared.waiting() == 0 {
-        tokio::task::yield_now().await;
-    }
+    bench.until_a_query_waits().await;
     drop(stream);
-    while bench.fake.shared.waiting() > 0 {
-        tokio::task::yield_now().await;
-    }
+    until("the query has ended", async || bench.waiting() == 0).await;
 }
 
 /// netcat closes its sending side after the request.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn half_close_cancels_only_blocking_queries() {
     let (mut client, stream) = tokio::io::duplex(1024);
-    let http1 = server::http1::Http1Stream::new(Box::new(stream), 4096, 0);
+    let http1 = crate::server::http1::Http1Stream::new(Box::new(stream), 4096, 0);
     let requests = [
         ("/v1/kv/a", false),
         ("/v1/kv/a?index=0&wait=1s", false),
@@ -244,33 +233,9 @@ async fn half_close_cancels_only_blocking_queries() {
     }
 }
 
-/// A process whose TLS settings can change.
-#[derive(Default)]
-struct ReloadableProcess(AtomicU64);
-
-impl Process for ReloadableProcess {
-    fn debug_config(&self, _: &Settings) -> Value {
-        Value::Null
-    }
-
-    fn reload(&self) -> Result<(), Box<dyn std::error::Error>> {
-        self.0.fetch_add(1, Ordering::Relaxed);
-        Ok(())
-    }
-
-    fn follow_log(&self, _: tracing::Level, _: bool) -> Stream<'static, Bytes> {
-        futures::stream::empty().boxed()
-    }
-
-    fn tls_changes(&self) -> u64 {
-        self.0.load(Ordering::Relaxed)
-    }
-}
-
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn connection_is_closed_after_the_next_response_once_tls_changes() {
-    let process = Arc::new(ReloadableProcess::default());
-    let bench = TestServer::with_process(settings(), process.clone());
+    let bench = TestServer::new().await;
     let mut client = bench.connect();
 
     let request = b"GET /v1/status/leader HTTP/1.1\r\nHost: a\r\n\r\n";
@@ -280,7 +245,7 @@ async fn connection_is_closed_after_the_next_response_once_tls_changes() {
     let first = String::from_utf8_lossy(&first[..length]);
     assert!(first.starts_with("HTTP/1.1 200 OK") && !first.contains("Connection: close"));
 
-    process.reload().unwrap();
+    bench.process.tls_changes.fetch_add(1, Ordering::Relaxed);
     client.write_all(request).await.unwrap();
     let mut last = String::new();
     client.read_to_string(&mut last).await.unwrap();

@@ -8,20 +8,33 @@ fn at(x: f64) -> Value {
 }
 
 impl TestServer {
-    async fn place(&self, node: &str, x: f64) {
-        self.register(node);
+    /// Sends a node's coordinate, which the leader writes with its next batch.
+    pub(super) async fn place(&self, node: &str, x: f64) {
         let body = json!({"Node": node, "Segment": "", "Coord": at(x)});
         let path = "/v1/coordinate/update";
         self.put(path, body.to_string()).await.is(200, "");
     }
+
+    /// Waits until the leader has written a batch of coordinates.
+    pub(super) async fn until_placed(&self) {
+        let path = "/v1/coordinate/nodes";
+        let index = self.get(path).await.index();
+        self.get(&format!("{path}?index={index}")).await;
+    }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn coordinates_are_updated_and_shown() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     bench.get("/v1/coordinate/nodes").await.is(200, "[]");
-    bench.place("b", 0.1).await;
-    bench.place("a", 0.2).await;
+    // The agent sends its own coordinate once, which must not replace the one below.
+    bench.until_placed().await;
+    bench.register("b").await;
+    // A node that is not in the catalog gets no coordinate.
+    for (node, x) in [("b", 0.1), ("a", 0.2), ("zz", 0.1)] {
+        bench.place(node, x).await;
+    }
+    bench.until_placed().await;
     let all = bench.get("/v1/coordinate/nodes").await;
     let expected = |node: &str, x: f64| json!({"Node": node, "Segment": "", "Coord": {"Vec": [x, 0.0, 0.0, 0.0, 0.0, 0.0, 0.0, 0.0], "Error": 0.5, "Adjustment": 0.0, "Height": 0.0}});
     assert_eq!(all.json(), json!([expected("a", 0.2), expected("b", 0.1)]));
@@ -33,9 +46,7 @@ async fn coordinates_are_updated_and_shown() {
     assert_eq!(unknown.index(), all.index());
     let none = bench.get("/v1/coordinate/nodes?segment=zz").await;
     none.is(200, "[]");
-    // A node that is not in the catalog gets no coordinate, and a deregistered node loses its coordinate.
-    let body = json!({"Node": "zz", "Coord": at(0.1)}).to_string();
-    bench.put("/v1/coordinate/update", body).await.is(200, "");
+    // A deregistered node loses its coordinate.
     let gone = json!({"Node": "b"}).to_string();
     bench.put("/v1/catalog/deregister", gone).await;
     let left = bench.get("/v1/coordinate/nodes").await;
@@ -43,23 +54,33 @@ async fn coordinates_are_updated_and_shown() {
     assert!(left.index() > all.index());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn coordinate_datacenters_lists_the_local_datacenter_in_the_wan_area() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let found = bench.get("/v1/coordinate/datacenters").await.json();
     assert_eq!(found[0]["Datacenter"], "dc1");
     assert_eq!(found[0]["AreaID"], "wan");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn near_sorts_results_by_distance() {
-    let bench = TestServer::new();
-    for (node, x) in [("a", 0.0), ("b", 0.3), ("c", 0.1)] {
-        bench.place(node, x).await;
+    let bench = TestServer::new().await;
+    let check = json!({"CheckID": "x", "Name": "x", "Status": "passing", "TTL": "1h"});
+    let own = json!({"Name": "web", "Check": check}).to_string();
+    bench
+        .put("/v1/agent/service/register", own)
+        .await
+        .is(200, "");
+    for node in ["b", "c"] {
+        bench.register(node).await;
         let body = json!({"Node": node, "Address": "10.0.0.1", "Service": {"Service": "web"},
                           "Check": {"CheckID": "x", "Name": "x", "Status": "passing"}});
         bench.put("/v1/catalog/register", body.to_string()).await;
     }
+    for (node, x) in [("a", 0.0), ("b", 0.3), ("c", 0.1)] {
+        bench.place(node, x).await;
+    }
+    bench.until_placed().await;
     let names = |answer: Value, pointer: &str| {
         let entries = answer.as_array().unwrap().clone();
         let names = entries
@@ -98,9 +119,9 @@ async fn near_sorts_results_by_distance() {
     assert_eq!(names(found["Nodes"].clone(), "/Node/Node"), "bca");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn invalid_coordinates_are_refused() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let path = "/v1/coordinate/update";
     bench
         .put(path, "{")

@@ -2,9 +2,9 @@
 
 use super::*;
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_event_is_fired_and_listed() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let fired = bench.put("/v1/event/fire/deploy?node=a", "v2").await.json();
     let id = fired["ID"].as_str().unwrap().to_owned();
     assert_eq!(
@@ -13,10 +13,13 @@ async fn an_event_is_fired_and_listed() {
                "TagFilter": "", "Version": 1, "LTime": 0})
     );
     bench.put("/v1/event/fire/other", "").await.json();
+    settle().await;
     let all = bench.get("/v1/event/list").await;
     assert_eq!(all.json().as_array().unwrap().len(), 2);
     let named = bench.get("/v1/event/list?name=deploy").await;
-    assert_eq!(named.json()[0]["LTime"], 5);
+    let times = [0, 1].map(|at| all.json()[at]["LTime"].as_u64().unwrap());
+    assert!(0 < times[0] && times[0] < times[1], "{times:?}");
+    assert_eq!(named.json()[0]["LTime"], times[0]);
     let id: Uuid = id.parse().unwrap();
     assert_eq!(named.index(), agent_node::recent_events::index_of(id));
     assert_ne!(named.index(), all.index());
@@ -28,9 +31,9 @@ async fn an_event_is_fired_and_listed() {
     assert_eq!(none.index(), 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_blocking_query_waits_for_a_new_event() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let none = bench.get("/v1/event/list").await;
     assert_eq!((none.index(), none.body.as_str()), (1, "[]"));
     let waiting = bench.get("/v1/event/list?index=1&wait=10m&name=x");
@@ -47,9 +50,9 @@ async fn a_blocking_query_waits_for_a_new_event() {
     assert_eq!(bench.get(&held).await.body, list.body);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn invalid_events_are_refused() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     bench
         .put("/v1/event/fire/", "")
         .await

@@ -4,12 +4,12 @@ use std::io::Read as _;
 
 use super::*;
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn blocked_endpoints_return_403() {
-    let bench = TestServer::with(Settings {
-        block_endpoints: vec!["/v1/kv".into(), "/v1/agent/force".into()],
-        ..settings()
-    });
+    let bench = TestServer::with(
+        json!({"http_config": {"block_endpoints": ["/v1/kv", "/v1/agent/force"]}}),
+    )
+    .await;
     let text = "Endpoint is blocked by agent configuration";
     for path in [
         "/v1/kv",
@@ -23,15 +23,13 @@ async fn blocked_endpoints_return_403() {
     bench
         .get("/v1/status/peers")
         .await
-        .is(200, r#"["127.0.0.1:8300","127.0.0.2:8300"]"#);
+        .is(200, r#"["127.0.0.1:8300"]"#);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn writes_are_accepted_only_from_allowed_networks() {
-    let bench = TestServer::with(Settings {
-        allow_write_http_from: vec!["10.0.0.0/8".parse().unwrap()],
-        ..settings()
-    });
+    let bench =
+        TestServer::with(json!({"http_config": {"allow_write_http_from": ["10.0.0.0/8"]}})).await;
     bench
         .put("/v1/kv/a", "x")
         .await
@@ -48,24 +46,21 @@ async fn writes_are_accepted_only_from_allowed_networks() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn configured_headers_are_on_every_response() {
-    let bench = TestServer::with(Settings {
-        response_headers: vec![("Access-Control-Allow-Origin".into(), "*".into())],
-        ..settings()
-    });
+    let bench = TestServer::with(
+        json!({"http_config": {"response_headers": {"Access-Control-Allow-Origin": "*"}}}),
+    )
+    .await;
     for path in ["/v1/kv/a", "/nothing", "/v1/status/leader"] {
         let got = bench.get(path).await;
         assert_eq!(got.header("access-control-allow-origin"), "*", "{path}");
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn oversized_request_headers_are_refused() {
-    let bench = TestServer::with(Settings {
-        header_bytes_max: 5000,
-        ..settings()
-    });
+    let bench = TestServer::with(json!({"http_config": {"max_header_bytes": 5000}})).await;
     let long = |bytes: usize| {
         let fill = "x".repeat(bytes);
         format!(
@@ -82,9 +77,9 @@ async fn oversized_request_headers_are_refused() {
     assert!(answer.starts_with("HTTP/1.1 431 "), "{answer}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn large_responses_are_compressed_on_request() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let value = "v".repeat(5000);
     bench.put("/v1/kv/a", &value).await.is(200, "true");
     let request = "GET /v1/kv/a?raw HTTP/1.1\r\nHost: x\r\nConnection: close\r\nAccept-Encoding: gzip\r\n\r\n";
@@ -114,36 +109,26 @@ async fn large_responses_are_compressed_on_request() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn cached_responses_have_cache_headers() {
-    let bench = TestServer::new();
-    bench.register("a");
+    let bench = TestServer::new().await;
     let got = bench.get("/v1/health/service/web?cached").await;
     assert_eq!((got.header("x-cache"), got.header("age")), ("HIT", "0"));
     assert_eq!(got.header("x-consul-effective-consistency"), "stale");
     let got = bench.get("/v1/health/service/web").await;
     assert_eq!(got.headers.get("x-cache"), None);
-    let client = TestServer::with(Settings {
-        server: false,
-        ..settings()
-    });
+    let client = bench.add_client(2, json!({})).await;
     let got = client.get("/v1/health/service/web?cached").await;
     assert_eq!(got.header("x-cache"), "MISS");
     assert_eq!(got.headers.get("age"), None);
-    let off = TestServer::with(Settings {
-        use_cache: false,
-        ..settings()
-    });
+    let off = TestServer::with(json!({"http_config": {"use_cache": false}})).await;
     let got = off.get("/v1/health/service/web?cached").await;
     assert_eq!(got.headers.get("x-cache"), None);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn discovery_max_stale_allows_stale_catalog_reads() {
-    let bench = TestServer::with(Settings {
-        discovery_max_stale: Duration::from_secs(5),
-        ..settings()
-    });
+    let bench = TestServer::with(json!({"discovery_max_stale": "5s"})).await;
     for (path, wanted) in [
         ("/v1/catalog/nodes", "stale"),
         ("/v1/health/state/any", "stale"),
@@ -158,12 +143,10 @@ async fn discovery_max_stale_allows_stale_catalog_reads() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn block_endpoints_cannot_be_bypassed_with_extra_slashes() {
-    let bench = TestServer::with(Settings {
-        block_endpoints: vec!["/v1/kv/secret".into()],
-        ..settings()
-    });
+    let bench =
+        TestServer::with(json!({"http_config": {"block_endpoints": ["/v1/kv/secret"]}})).await;
     let set = r#"[{"KV": {"Verb": "set", "Key": "secret", "Value": "eA=="}}]"#;
     assert_eq!(bench.put("/v1/txn", set).await.status, 200);
     let blocked = "Endpoint is blocked by agent configuration";

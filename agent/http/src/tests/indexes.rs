@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::*;
 use agent_env::{Random as _, SeededRandom};
-use agent_state::{RevisionCommand, RevisionSettings, VirtualIpCommand};
+use agent_state::{RevisionCommand, RevisionSettings};
 
 /// The reads of keys, catalog, sessions, queries and config entries that have an index.
 const READS: &str = "kv/a/a kv/a/?recurse kv/?keys&separator=/
@@ -93,21 +93,21 @@ fn random_write(random: &SeededRandom) -> (&'static str, String, Value) {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn index_increases_whenever_a_response_body_changes() {
-    let bench = TestServer::new();
+    // The random writes use the node name `a` and the lowest node IDs.
+    let config =
+        json!({"node_name": "server", "node_id": Uuid::max(), "history": {"enabled": true}});
+    let bench = TestServer::with(config).await;
     let random = SeededRandom::new(1);
     let history = RevisionSettings {
         max_age: Duration::from_secs(60),
         max_bytes: 2000,
         excluded: Vec::new(),
     };
-    bench
-        .fake
-        .apply(Command::Revisions(Box::new(RevisionCommand::Configure(
-            Some(history),
-        ))));
-    bench.fake.apply(Command::Virtual(VirtualIpCommand::Begin));
+    // No configuration file allows so small a history.
+    let configure = RevisionCommand::Configure(Some(history));
+    bench.apply(Command::Revisions(Box::new(configure))).await;
     let mut constant: BTreeSet<_> = READS.split_whitespace().collect();
     let mut last = BTreeMap::new();
     let mut faults = BTreeMap::new();
@@ -133,9 +133,9 @@ async fn index_increases_whenever_a_response_body_changes() {
     assert!(constant.is_empty(), "no write has changed {constant:?}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn changing_a_destination_of_a_wildcard_terminating_gateway_raises_the_health_index() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let put = async |path: &str, body: Value| bench.send("PUT", path, body.to_string()).await;
     let gateway = json!({"Service": "out", "Kind": "terminating-gateway", "Port": 1});
     put(
@@ -163,16 +163,15 @@ async fn changing_a_destination_of_a_wildcard_terminating_gateway_raises_the_hea
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn index_increases_whenever_an_acl_ca_or_coordinate_response_changes() {
-    let bench = TestServer::with_acls();
-    bench.start_ca();
-    bench.register("a");
+    let bench = TestServer::with_acls().await;
+    bench.register("n").await;
     let method = |text: &str| json!({"Name": "m", "Type": "jwt", "Description": text, "Config": {"JWKSURL": "https://127.0.0.1:1"}});
     let rule = |name: &str| json!({"AuthMethod": "m", "BindType": "service", "BindName": name});
     let ca = |config: Value| json!({"Provider": "consul", "Config": config});
     let place =
-        |x: u8| json!({"Node": "a", "Coord": {"Vec": [x, 0, 0, 0, 0, 0, 0, 0], "Error": 0.5}});
+        |x: u8| json!({"Node": "n", "Coord": {"Vec": [x, 0, 0, 0, 0, 0, 0, 0], "Error": 0.5}});
     let mut rows = Vec::new();
     for (kind, id, body) in [
         ("policy", "ID", json!({"Name": "p"})),
@@ -197,7 +196,7 @@ async fn index_increases_whenever_an_acl_ca_or_coordinate_response_changes() {
     }
     let reads = format!(
         "{} {}?expanded=true acl/policies acl/roles acl/tokens acl/auth-methods acl/binding-rules
-        connect/ca/roots coordinate/nodes coordinate/node/a",
+        connect/ca/roots coordinate/nodes coordinate/node/n",
         rows.join(" "),
         rows[2]
     );
@@ -206,7 +205,7 @@ async fn index_increases_whenever_an_acl_ca_or_coordinate_response_changes() {
     for (method, write, body) in [
         ("PUT", "coordinate/update", place(1)),
         ("PUT", "coordinate/update", place(2)),
-        ("PUT", "catalog/deregister", json!({"Node": "a"})),
+        ("PUT", "catalog/deregister", json!({"Node": "n"})),
         (
             "PUT",
             "connect/ca/configuration",
@@ -236,6 +235,9 @@ async fn index_increases_whenever_an_acl_ca_or_coordinate_response_changes() {
             .send(method, &format!("/v1/{write}"), body.to_string())
             .await;
         assert_eq!(written.status, 200, "{write}: {written:?}");
+        if write == "coordinate/update" {
+            bench.until_placed().await;
+        }
         for path in reads.split_whitespace() {
             let got = bench.get(&format!("/v1/{path}")).await;
             // A deleted ACL object is an error, which has no index.

@@ -10,9 +10,9 @@ fn intention(source: &str, destination: &str, action: &str) -> String {
     .to_string()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn intention_is_created_read_updated_and_deleted_by_id() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let made = bench
         .send("POST", PATH, intention("web", "db", "allow"))
         .await
@@ -61,9 +61,9 @@ async fn intention_is_created_read_updated_and_deleted_by_id() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn intention_is_written_read_and_deleted_by_source_and_destination() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let path = format!("{PATH}/exact?source=web&destination=db");
     bench.get(&path).await.is(404, "Intention not found");
     bench
@@ -90,9 +90,9 @@ async fn intention_is_written_read_and_deleted_by_source_and_destination() {
     bench.get(PATH).await.is(200, "[]");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn names_may_have_the_default_partition_and_namespace() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let path = |before: &str| format!("{PATH}/exact?source={before}web&destination={before}db");
     bench
         .put(&path("default/default/"), r#"{"Action": "allow"}"#)
@@ -111,9 +111,9 @@ async fn names_may_have_the_default_partition_and_namespace() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_intention_that_was_read_can_be_sent_back() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let entry = json!({"Kind": "service-intentions", "Name": "db", "Meta": {"Owner": "me"},
         "Sources": [{"Name": "web", "Action": "allow"}]});
     bench
@@ -129,9 +129,9 @@ async fn an_intention_that_was_read_can_be_sent_back() {
     assert_eq!(bench.put(&path, stored.to_string()).await.status, 500);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn most_specific_intention_takes_precedence() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     for (source, destination, action) in [
         ("*", "*", "deny"),
         ("web", "*", "allow"),
@@ -168,9 +168,9 @@ async fn most_specific_intention_takes_precedence() {
     assert_eq!((ranks("db"), ranks("x")), (vec![9, 8, 6, 5], vec![6, 5]));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn bad_requests_are_refused() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     bench
         .get(&format!("{PATH}/match"))
         .await
@@ -209,9 +209,9 @@ async fn bad_requests_are_refused() {
     bench.get(PATH).await.is(200, "[]");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn peer_source_is_distinct_from_the_local_service_of_the_same_name() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let sources = json!([{"Name": "web", "Peer": "east", "Action": "allow"}, {"Name": "web", "Action": "allow"}]);
     let entry = json!({"Kind": "service-intentions", "Name": "db", "Sources": sources});
     bench.put("/v1/config", entry.to_string()).await;
@@ -224,9 +224,9 @@ async fn peer_source_is_distinct_from_the_local_service_of_the_same_name() {
     assert_eq!(bench.get(&path).await.json()["web"], json!([]));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn intention_match_accepts_a_name_with_the_default_namespace_prefix() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     bench
         .send("POST", PATH, intention("web", "db", "deny"))
         .await;

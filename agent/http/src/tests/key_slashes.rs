@@ -5,7 +5,7 @@ use serde_json::json;
 use super::TestServer;
 
 async fn with_keys(keys: &[&str]) -> TestServer {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     for key in keys {
         let path = format!("/v1/kv/{key}?exact");
         bench.put(&path, *key).await.is(200, "true");
@@ -22,7 +22,7 @@ async fn transact(bench: &TestServer, verb: &str, key: &str) -> u16 {
     bench.put("/v1/txn", body.to_string()).await.status
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn leading_slashes_are_dropped_in_reads_writes_and_deletes() {
     let bench = with_keys(&["app/color", "app/old", "app/tree/a"]).await;
     for path in [
@@ -49,7 +49,7 @@ async fn leading_slashes_are_dropped_in_reads_writes_and_deletes() {
     assert_eq!(listed, json!(["app/color", "app/new"]));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn transactions_give_names_the_same_meaning() {
     let bench = with_keys(&["app/color", "app/old", "app/tree/a"]).await;
     for (verb, key, status) in [
@@ -67,7 +67,7 @@ async fn transactions_give_names_the_same_meaning() {
     assert_keys(&bench, &["app/color", "app/new"]).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn write_that_would_hide_or_miss_the_keys_that_a_read_gets_is_refused() {
     let bench = with_keys(&["app/db"]).await;
     bench.get("/v1/kv/app///db?raw").await.is(200, "app/db");
@@ -90,7 +90,7 @@ async fn write_that_would_hide_or_miss_the_keys_that_a_read_gets_is_refused() {
     assert_keys(&bench, &["app/db"]).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn double_slash_is_part_of_a_name_that_hides_nothing() {
     let bench = with_keys(&["urls/none"]).await;
     for key in ["urls/http://a", "urls/http://b", "/urls/http://c"] {
@@ -103,7 +103,7 @@ async fn double_slash_is_part_of_a_name_that_hides_nothing() {
     assert_keys(&bench, &["urls/http://a", "urls/http://c", "urls/none"]).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn key_that_is_stored_with_extra_slashes_stays_reachable() {
     for name in ["/app/db", "app//db"] {
         let bench = with_keys(&["app/db", "app/other", name]).await;
@@ -135,7 +135,7 @@ async fn key_that_is_stored_with_extra_slashes_stays_reachable() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn prefix_that_has_keys_in_both_spellings_is_deleted_only_exactly() {
     let bench = with_keys(&["/app/x", "/only/x", "app/x"]).await;
     assert_eq!(bench.delete("/v1/kv//app/?recurse").await.status, 400);
@@ -143,16 +143,14 @@ async fn prefix_that_has_keys_in_both_spellings_is_deleted_only_exactly() {
     assert_keys(&bench, &["/app/x", "app/x"]).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn blocking_query_with_extra_slashes_returns_when_the_key_is_created() {
     for (name, created) in [("a//b", "a/b"), ("a//b", "a//b"), ("/a/b", "a/b")] {
-        let bench = TestServer::new();
+        let bench = TestServer::new().await;
         let index = bench.get(&format!("/v1/kv/{name}")).await.index();
         let path = format!("/v1/kv/{name}?raw&index={index}");
         let create = async {
-            while bench.fake.shared.waiting() == 0 {
-                tokio::task::yield_now().await;
-            }
+            bench.until_a_query_waits().await;
             bench
                 .put(&format!("/v1/kv/{created}"), "new")
                 .await

@@ -1,29 +1,52 @@
 use super::*;
 use agent_state::{KvCommand, KvOp, KvWrite};
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_value_is_returned_with_consuls_headers() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let put = bench.put("/v1/kv/a?flags=42", "hello").await;
     put.is(200, "true");
     assert_eq!(put.header("content-type"), "application/json");
     assert_eq!(put.header("x-consul-default-acl-policy"), "allow");
+    let index = bench.last_index();
     let got = bench.get("/v1/kv/a").await;
     got.is(
         200,
-        r#"[{"LockIndex":0,"Key":"a","Flags":42,"Value":"aGVsbG8=","CreateIndex":2,"ModifyIndex":2}]"#,
+        &format!(r#"[{{"LockIndex":0,"Key":"a","Flags":42,"Value":"aGVsbG8=","CreateIndex":{index},"ModifyIndex":{index}}}]"#),
     );
-    assert_eq!(got.index(), 2);
+    assert_eq!(got.index(), index);
     assert_eq!(got.header("x-consul-knownleader"), "true");
-    assert_eq!(got.header("x-consul-lastcontact"), "7");
+    assert_eq!(got.header("x-consul-lastcontact"), "0");
     assert_eq!(got.header("x-consul-query-backend"), "blocking-query");
     assert_eq!(got.header("x-consul-effective-consistency"), "");
     assert_eq!(got.header("x-consul-default-acl-policy"), "allow");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
+async fn stale_reads_of_a_follower_report_the_time_since_its_last_contact() {
+    let bench = TestServer::new().await;
+    let follower = bench.add_voter(2).await;
+    bench.set_delay(HANG);
+    let contact = |got: &TestResponse| got.header("x-consul-lastcontact").parse::<u64>().unwrap();
+    let before = contact(&follower.get("/v1/kv/a?stale").await);
+    sleep(Duration::from_millis(7)).await;
+
+    let read = r#"[{"KV": {"Verb": "get-or-empty", "Key": "a"}}]"#;
+    let txn = follower.put("/v1/txn?stale", read).await;
+    assert_eq!(
+        txn.json()["LastContact"].as_u64().unwrap() / 1_000_000,
+        before + 7
+    );
+    let snapshot = follower.exchange("GET", "/v1/snapshot?stale", b"").await;
+    let snapshot = TestResponse::parse(String::from_utf8_lossy(&snapshot).as_bytes());
+    for got in [follower.get("/v1/kv/a?stale").await, txn, snapshot] {
+        assert_eq!(contact(&got), before + 7, "{got:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_absent_key_is_an_empty_404_with_an_index() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     for path in [
         "/v1/kv/a",
         "/v1/kv/a?recurse",
@@ -39,9 +62,9 @@ async fn an_absent_key_is_an_empty_404_with_an_index() {
     bench.get("/v1/kv/?keys").await.is(200, "[]");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn raw_returns_only_the_value() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     bench.put("/v1/kv/a", "<b>x</b>").await.is(200, "true");
     let got = bench.get("/v1/kv/a?raw").await;
     got.is(200, "<b>x</b>");
@@ -49,12 +72,12 @@ async fn raw_returns_only_the_value() {
     assert_eq!(got.header("x-content-type-options"), "nosniff");
     assert_eq!(got.header("content-security-policy"), "sandbox");
     assert_eq!(got.header("content-length"), "8");
-    assert_eq!(got.index(), 2);
+    assert_eq!(got.index(), bench.last_index());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn prefixes_are_listed_and_deleted() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     for key in ["a/1", "a/2/x", "a/2/y", "b"] {
         bench
             .put(&format!("/v1/kv/{key}"), key)
@@ -89,9 +112,9 @@ async fn prefixes_are_listed_and_deleted() {
     bench.get("/v1/kv/?recurse").await.is(404, "");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn keys_are_percent_decoded_only_once() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     bench
         .put("/v1/kv/a%2Fb%20c+d%25/%C3%A4", "x")
         .await
@@ -113,21 +136,23 @@ async fn keys_are_percent_decoded_only_once() {
     bench.get("/v1/kv/a%00").await.is(400, text);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn conditional_writes_return_true_or_false() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
+    let current = async || format!("/v1/kv/a?cas={}", bench.get("/v1/kv/a").await.index());
     bench.put("/v1/kv/a?cas=0", "1").await.is(200, "true");
     bench.put("/v1/kv/a?cas=0", "2").await.is(200, "false");
-    bench.put("/v1/kv/a?cas=2", "3").await.is(200, "true");
+    let first = current().await;
+    bench.put(&first, "3").await.is(200, "true");
     bench.delete("/v1/kv/a?cas=0").await.is(200, "false");
-    bench.delete("/v1/kv/a?cas=2").await.is(200, "false");
-    bench.delete("/v1/kv/a?cas=4").await.is(200, "true");
+    bench.delete(&first).await.is(200, "false");
+    bench.delete(&current().await).await.is(200, "true");
     bench.delete("/v1/kv/a").await.is(200, "true");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn bad_parameters_are_refused_with_consuls_messages() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     for (method, path, status, text) in [
         ("GET", "/v1/kv/", 400, "Missing key name"),
         ("PUT", "/v1/kv/", 400, "Missing key name"),
@@ -206,9 +231,9 @@ async fn bad_parameters_are_refused_with_consuls_messages() {
     bench.get("/v1/kv/?keys").await.is(200, "[]");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn value_size_limit_is_512_kib() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let largest = vec![b'x'; 524_288];
     bench.put("/v1/kv/a", &largest).await.is(200, "true");
     let got = bench.get("/v1/kv/a?raw").await;
@@ -236,9 +261,9 @@ async fn value_size_limit_is_512_kib() {
     bench.get("/v1/kv/b").await.is(404, "");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn keys_that_newer_consul_rejects_are_written_with_a_warning() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let put = bench.put("/v1/kv/a/../b%20", "x").await;
     put.is(200, "true");
     assert_eq!(
@@ -249,12 +274,9 @@ async fn keys_that_newer_consul_rejects_are_written_with_a_warning() {
     assert_eq!(put.header("x-consul-kv-warning"), "");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn key_validation_does_not_prevent_reading_or_deleting_existing_keys() {
-    let bench = TestServer::with(Settings {
-        validate_kv_keys: true,
-        ..settings()
-    });
+    let bench = TestServer::with(json!({"disable_kv_key_validation": false})).await;
     bench.put("/v1/kv/../a", "x").await.is(
         400,
         "invalid key name \"../a\": it contains the path segment \"..\", and this agent has disable_kv_key_validation = false",
@@ -266,22 +288,21 @@ async fn key_validation_does_not_prevent_reading_or_deleting_existing_keys() {
         value: Bytes::from_static(b"x"),
         flags: 0,
     };
-    bench.fake.apply(Command::Kv(KvCommand {
-        key: "../a".into(),
-        op: KvOp::Set(value),
-    }));
+    bench
+        .apply(Command::Kv(KvCommand {
+            key: "../a".into(),
+            op: KvOp::Set(value),
+        }))
+        .await;
     bench.get("/v1/kv/../a?raw").await.is(200, "x");
     assert_eq!(bench.put("/v1/txn", op("get")).await.status, 200);
     bench.delete("/v1/kv/../a").await.is(200, "true");
     bench.get("/v1/kv/../a").await.is(404, "");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn non_kv_bodies_have_a_separate_size_limit() {
-    let bench = TestServer::with(Settings {
-        http_max_request_body_size: 20,
-        ..settings()
-    });
+    let bench = TestServer::with(json!({"limits": {"http_max_request_body_size": 20}})).await;
     let large = vec![b'x'; 21];
     bench.put("/v1/kv/a", &large).await.is(200, "true");
     for path in ["/v1/catalog/register", "/v1/config", "/v1/session/create"] {
@@ -292,9 +313,9 @@ async fn non_kv_bodies_have_a_separate_size_limit() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn request_content_type_is_ignored() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     for (number, kind) in [
         "application/json; charset=utf-8",
         "application/octet-stream",
@@ -318,7 +339,6 @@ async fn request_content_type_is_ignored() {
                 json!({"Name": format!("q{number}"), "Service": {"Service": "web"}}).to_string(),
             ),
         ] {
-            bench.register("a");
             let head = format!(
                 "{method} {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Type: {kind}\r\nContent-Length: {}\r\n\r\n",
                 body.len()
@@ -331,32 +351,29 @@ async fn request_content_type_is_ignored() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_chunked_value_is_decoded() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let request = "PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n2\r\nde\r\n0\r\n\r\n";
     bench.raw(request.as_bytes()).await.is(200, "true");
     bench.get("/v1/kv/a?raw").await.is(200, "abcde");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn pretty_is_indented_by_four_spaces() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     bench.put("/v1/kv/a", "x").await.is(200, "true");
     bench
         .get("/v1/kv/?keys&pretty")
         .await
         .is(200, "[\n    \"a\"\n]\n");
-    let always = TestServer::with(Settings {
-        pretty: true,
-        ..settings()
-    });
+    let always = TestServer::with_settings(|settings| settings.pretty = true).await;
     always.get("/v1/kv/?keys").await.is(200, "[]\n");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_blocking_query_returns_at_the_next_change() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     bench.put("/v1/kv/a", "1").await.is(200, "true");
     let index = bench.get("/v1/kv/a").await.index();
     let path = format!("/v1/kv/a?index={index}");
@@ -366,21 +383,19 @@ async fn a_blocking_query_returns_at_the_next_change() {
         biased;
         got = &mut waiting => panic!("answered too early: {got:?}"),
         () = async {
-            while bench.fake.shared.waiting() == 0 {
-                tokio::task::yield_now().await;
-            }
+            bench.until_a_query_waits().await;
             bench.put("/v1/kv/other", "1").await.is(200, "true");
         } => {}
     }
     bench.put("/v1/kv/a", "2").await.is(200, "true");
     let got = waiting.await;
     assert_eq!(got.json()[0]["Value"], "Mg==");
-    assert_eq!(got.index(), index + 2);
+    assert_eq!(got.index(), bench.last_index());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_blocking_query_times_out_with_the_same_result() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     bench.put("/v1/kv/a", "1").await.is(200, "true");
     let before = bench.get("/v1/kv/a").await;
     let path = format!("/v1/kv/a?index={}&wait=1ms", before.index());
@@ -396,13 +411,14 @@ async fn a_blocking_query_times_out_with_the_same_result() {
         .is(200, &before.body);
     let absent = bench.get("/v1/kv/none?index=99&wait=1ms").await;
     absent.is(404, "");
-    assert_eq!(absent.index(), 2);
+    assert_eq!(absent.index(), before.index());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn requests_fail_with_no_cluster_leader_when_leaderless() {
-    let bench = TestServer::new();
-    bench.fake.leaderless.store(true, Ordering::SeqCst);
+    let bench =
+        TestServer::with(json!({"bootstrap": false, "performance": {"rpc_hold_timeout": "50ms"}}))
+            .await;
     for (method, path) in [
         ("GET", "/v1/kv/a"),
         ("PUT", "/v1/kv/a"),
@@ -420,8 +436,8 @@ async fn requests_fail_with_no_cluster_leader_when_leaderless() {
     bench.get("/v1/status/peers").await.is(200, "[]");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn history_purge_with_deleted_parameter_is_refused() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     assert_eq!(bench.delete("/v1/history/kv/?deleted").await.status, 400);
 }

@@ -7,13 +7,13 @@ const SHOWN: &str = r#"{"ID":"web1","Service":"web","Tags":["a"],"Meta":{"V":"1"
 const CHECK: &str = r#"{"Node":"a","CheckID":"service:web1","Name":"Service 'web' check","Status":"passing","Notes":"","Output":"","ServiceID":"web1","ServiceName":"web","ServiceTags":["a"],"Type":"ttl","Interval":"","Timeout":"","ExposedPort":0,"Definition":{},"CreateIndex":0,"ModifyIndex":0}"#;
 
 async fn with_web() -> TestServer {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let done = bench.put("/v1/agent/service/register", WEB).await;
     done.is(200, "");
     bench
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn local_services_and_checks_are_returned_in_consuls_format() {
     let bench = with_web().await;
     let services = bench.get("/v1/agent/services").await;
@@ -38,7 +38,7 @@ async fn local_services_and_checks_are_returned_in_consuls_format() {
     bench.get("/v1/agent/checks").await.is(200, "{}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_health_status_is_that_of_the_worst_check() {
     let bench = with_web().await;
     for (told, status, word) in [
@@ -80,7 +80,7 @@ async fn the_health_status_is_that_of_the_worst_check() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn maintenance_mode_is_enabled_and_disabled() {
     let bench = with_web().await;
     bench
@@ -133,7 +133,7 @@ async fn maintenance_mode_is_enabled_and_disabled() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_locality_of_a_service_is_shown_and_changes_its_hash() {
     let bench = with_web().await;
     let before = bench.get("/v1/agent/service/web1").await.json();
@@ -147,9 +147,9 @@ async fn the_locality_of_a_service_is_shown_and_changes_its_hash() {
     assert_ne!(after["ContentHash"], before["ContentHash"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_agents_service_may_have_several_ports() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let ports = json!([{"Name": "http", "Port": 8080, "Default": true}, {"Name": "grpc", "Port": 9090, "Default": false}]);
     let web = json!({"Name": "web", "Ports": ports});
     let done = bench.put("/v1/agent/service/register", web.to_string());
@@ -168,7 +168,7 @@ async fn an_agents_service_may_have_several_ports() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn hash_parameter_blocks_until_the_service_changes() {
     let bench = with_web().await;
     let first = bench.get("/v1/agent/service/web1").await;
@@ -196,9 +196,9 @@ async fn hash_parameter_blocks_until_the_service_changes() {
         .is(404, "unknown service ID: zz");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn invalid_registrations_are_refused_with_a_reason() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let missing =
         r#"Unknown check ID "zz". Ensure that the check ID is passed, not the check name."#;
     for (path, body, status, text) in [
@@ -264,9 +264,9 @@ async fn invalid_registrations_are_refused_with_a_reason() {
     bench.get("/v1/agent/checks").await.is(200, "{}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn registered_proxy_config_keeps_the_case_of_its_keys() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let proxy = r#"{"Node":"n","Address":"10.0.0.1","Service":{"Service":"web-proxy","Kind":"connect-proxy","Port":1,
         "Proxy":{"DestinationServiceName":"web","Config":{"A_b":{"C_d":1}}}}}"#;
     bench
@@ -278,9 +278,9 @@ async fn registered_proxy_config_keeps_the_case_of_its_keys() {
     assert_eq!(shown[0]["ServiceProxy"], expected);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_sidecar_is_registered_shown_and_removed_with_its_service() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let body =
         r#"{"ID":"web1","Name":"web","Port":80,"Tags":["a"],"Connect":{"SidecarService":{}}}"#;
     bench
@@ -313,9 +313,9 @@ async fn a_sidecar_is_registered_shown_and_removed_with_its_service() {
     bench.get("/v1/agent/checks").await.is(200, "{}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn agent_service_response_includes_the_proxy_field_for_gateways_but_not_plain_services() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     for (kind, has_proxy) in [("mesh-gateway", true), ("api-gateway", true), ("", false)] {
         let body = json!({"Kind": kind, "Name": "s", "Port": 8443}).to_string();
         bench
@@ -327,9 +327,9 @@ async fn agent_service_response_includes_the_proxy_field_for_gateways_but_not_pl
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn check_cannot_have_the_id_of_the_gossip_check() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     for (path, body) in [
         (
             "/v1/agent/service/register",

@@ -4,7 +4,7 @@
 use serde_json::Map;
 
 use super::*;
-use crate::server::route::{Agent, ENDPOINTS, Route};
+use crate::endpoints;
 use agent_env::{Random as _, SeededRandom};
 use agent_state::Answer;
 
@@ -171,8 +171,8 @@ impl Maker {
 }
 
 /// A snapshot of all state that requests can change, without the queries' indexes.
-fn state(bench: &TestServer) -> Vec<Answer> {
-    let store = bench.fake.shared.load();
+async fn state(bench: &TestServer) -> Vec<Answer> {
+    let store = bench.store().await;
     let meta = BTreeMap::new();
     let queries = [
         Query::KvList {
@@ -199,22 +199,18 @@ async fn ask(
     target: &str,
     body: &[u8],
 ) -> (u16, BTreeMap<String, String>, String) {
-    let head = format!(
-        "{method} {target} HTTP/1.1\r\nHost: x\r\nConnection: close\r\nContent-Length: {}\r\n\r\n",
-        body.len()
-    );
-    let mut stream = bench.connect();
-    stream.write_all(head.as_bytes()).await.unwrap();
-    stream.write_all(body).await.unwrap();
-    let mut answer = Vec::new();
-    stream.read_to_end(&mut answer).await.unwrap();
+    let answer = bench.exchange(method, target, body).await;
     let got = TestResponse::parse(String::from_utf8_lossy(&answer).as_bytes());
     (got.status, got.headers, got.body)
 }
 
 /// Client errors that Consul also answers with 500, because its servers rather than the agent reject them.
-const CONSULS: [&str; 29] = [
+const CONSULS: &[&str] = &[
+    "1 error occurred:\n\t* Failed to ",
     "3 errors occurred:",
+    "agent: No node found with name ",
+    "cannot find peer",
+    "was not found in the Raft configuration",
     "4 errors occurred:\n\t* WAN error: ",
     "rpc error: code = FailedPrecondition desc = peering must be enabled",
     "CA is uninitialized",
@@ -242,39 +238,48 @@ const CONSULS: [&str; 29] = [
     "the CA configuration was modified concurrently",
     "unknown CA provider ",
     "user event exceeds configured limit of ",
-    // The fake process always fails to reload its configuration.
+    // The test process always fails to reload its configuration.
     "agent.json:1:2: unexpected end",
 ];
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn malformed_requests_are_refused_and_change_nothing() {
     let mut refused = 0;
-    for (number, endpoint) in ENDPOINTS.iter().enumerate() {
+    for (number, (pattern, methods)) in endpoints().enumerate() {
         // Skip streaming endpoints, whose responses never end.
-        if matches!(
-            endpoint.route,
-            Route::Agent(Agent::Monitor | Agent::MetricsStream)
-        ) {
+        if matches!(pattern, "/v1/agent/monitor" | "/v1/agent/metrics/stream") {
             continue;
         }
-        for method in endpoint.methods {
-            let bench = TestServer::new();
-            bench.register("a");
-            bench.start_ca();
+        for method in methods {
+            let mut bench = TestServer::new().await;
+            let mut before = state(&bench).await;
             let maker = Maker(SeededRandom::new(number as u64));
             for _ in 0..EACH {
-                let rest = if endpoint.pattern.ends_with('/') {
+                let rest = if pattern.ends_with('/') {
                     maker.one(&PATHS)
                 } else {
                     ""
                 };
-                let target = format!("{}{rest}{}", endpoint.pattern, maker.params());
+                let target = format!("{}{rest}{}", pattern, maker.params());
                 let body = maker.body();
-                let before = state(&bench);
+                let index = bench.last_index();
                 let (status, _, text) = ask(&bench, method, &target, &body).await;
                 let shown = String::from_utf8_lossy(&body[..body.len().min(200)]).into_owned();
                 let what = format!("{method} {target}\n{shown}\n-> {status} {text}");
                 assert!(status >= 200, "no answer: {what}");
+                if pattern == "/v1/agent/leave" && status == 200 {
+                    bench = TestServer::new().await;
+                    before = state(&bench).await;
+                    continue;
+                }
+
+                // Reading the state is slow, and it changes only through the log.
+                let mut is_changed = false;
+                if bench.last_index() != index {
+                    let after = state(&bench).await;
+                    is_changed = after != before;
+                    before = after;
+                }
                 if status >= 500 {
                     let known = CONSULS.iter().any(|known| text.contains(known));
                     assert!(known, "not one of Consul's: {what}");
@@ -282,13 +287,9 @@ async fn malformed_requests_are_refused_and_change_nothing() {
                 if status >= 400 {
                     refused += 1;
                     assert!(!text.is_empty() || status == 404, "no reason: {what}");
-                    assert_eq!(
-                        state(&bench),
-                        before,
-                        "a refused request changed the state: {what}"
-                    );
+                    assert!(!is_changed, "a refused request changed the state: {what}");
                 } else if *method == "GET" {
-                    assert_eq!(state(&bench), before, "a read changed the state: {what}");
+                    assert!(!is_changed, "a read changed the state: {what}");
                 }
             }
         }
@@ -296,25 +297,25 @@ async fn malformed_requests_are_refused_and_change_nothing() {
     assert!(refused > 1000, "only {refused} requests were refused");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn every_route_refuses_other_methods_and_lists_the_allowed_ones() {
-    let bench = TestServer::new();
-    for endpoint in ENDPOINTS {
-        let target = format!("{}x", endpoint.pattern.trim_end_matches(|c| c != '/'));
-        let target = if endpoint.pattern.ends_with('/') {
+    let bench = TestServer::new().await;
+    for (pattern, methods) in endpoints() {
+        let target = format!("{}x", pattern.trim_end_matches(|c| c != '/'));
+        let target = if pattern.ends_with('/') {
             target
         } else {
-            endpoint.pattern.to_owned()
+            pattern.to_owned()
         };
         for method in METHODS {
-            if endpoint.methods.contains(&method) {
+            if methods.contains(&method) {
                 continue;
             }
             let (status, headers, _) = ask(&bench, method, &target, b"").await;
             assert_eq!(status, 405, "{method} {target}");
             assert_eq!(
                 headers.get("allow"),
-                Some(&format!("OPTIONS,{}", endpoint.methods.join(","))),
+                Some(&format!("OPTIONS,{}", methods.join(","))),
                 "{method} {target}"
             );
         }

@@ -1,7 +1,6 @@
 //! Tests of `/v1/discovery-chain`, gateways, virtual IPs, and validation across config entries.
 
 use super::*;
-use agent_state::VirtualIpCommand;
 
 const HTTP: &str =
     r#"{"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}}"#;
@@ -23,9 +22,9 @@ fn sidecar(of: &str, port: u16) -> Value {
     json!({"Kind": "connect-proxy", "Service": format!("{of}-proxy"), "Port": port, "Proxy": {"DestinationServiceName": of}})
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn splitter_requires_an_http_protocol() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let splitter = r#"{"Kind": "service-splitter", "Name": "web", "Splits": [{"Weight": 100}]}"#;
     let text = "discovery chain \"web\" uses a protocol \"tcp\" that does not permit advanced routing or splitting behavior";
     bench.put("/v1/config", splitter).await.is(500, text);
@@ -48,9 +47,9 @@ async fn splitter_requires_an_http_protocol() {
     assert_eq!(kept["Config"]["protocol"], "http");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn discovery_chains_are_compiled_and_support_blocking_queries() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     bench
         .get("/v1/discovery-chain/")
         .await
@@ -101,9 +100,9 @@ async fn discovery_chains_are_compiled_and_support_blocking_queries() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn gateways_expose_named_and_wildcard_services() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     bench.put("/v1/config", HTTP).await.is(200, "true");
     bench.has(json!({"Service": "web", "Port": 80})).await;
     bench.has(json!({"Service": "db", "Port": 5432})).await;
@@ -170,9 +169,9 @@ async fn gateways_expose_named_and_wildcard_services() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_api_gateway_exposes_the_services_of_its_routes() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     bench.write(json!({"Kind": "api-gateway", "Name": "api", "Listeners": [
         {"Name": "web", "Port": 443, "Protocol": "http"}, {"Name": "raw", "Port": 9000, "Protocol": "tcp"}]})).await;
     bench.write(json!({"Kind": "http-route", "Name": "r", "Hostnames": ["a.b"], "Parents": [{"Name": "api", "SectionName": "web"}],
@@ -191,9 +190,9 @@ async fn an_api_gateway_exposes_the_services_of_its_routes() {
     assert_eq!(of(2), (json!("web"), json!(443), json!(["a.b"])));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn blocking_connect_health_query_returns_when_a_terminating_gateway_changes() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     bench
         .has(json!({"Kind": "terminating-gateway", "ID": "out-1", "Service": "out", "Port": 8443}))
         .await;
@@ -235,9 +234,10 @@ async fn blocking_connect_health_query_returns_when_a_terminating_gateway_change
     woken.is(200, "[]");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn mesh_services_have_virtual_ips() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
+    bench.restore(&Store::default()).await.is(200, "");
     bench.has(sidecar("web", 20000)).await;
     let tagged = async |service: &str| {
         let found = bench
@@ -246,9 +246,12 @@ async fn mesh_services_have_virtual_ips() {
             .json();
         found[0]["ServiceTaggedAddresses"]["consul-virtual"].clone()
     };
-    // Virtual IPs are assigned only after the leader enables them, because older logs have none.
+    // Virtual IPs are assigned only after the leader enables them, because older logs and snapshots have none.
     assert_eq!(tagged("web").await, Value::Null);
-    bench.fake.apply(Command::Virtual(VirtualIpCommand::Begin));
+    until("the leader enables virtual IPs", async || {
+        !tagged("web").await.is_null()
+    })
+    .await;
     assert_eq!(
         tagged("web").await,
         json!({"Address": "240.0.0.1", "Port": 20000})
@@ -267,10 +270,10 @@ async fn mesh_services_have_virtual_ips() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn terminating_gateways_show_the_virtual_ips_of_their_services() {
-    let bench = TestServer::new();
-    bench.fake.apply(Command::Virtual(VirtualIpCommand::Begin));
+    let bench = TestServer::new().await;
+
     let stale = json!({"consul-virtual:old": {"Address": "240.0.0.9"}, "wan": {"Address": "192.0.2.1", "Port": 1}});
     bench
         .has(json!({"Kind": "terminating-gateway", "Service": "out", "Port": 8443, "TaggedAddresses": stale}))
@@ -291,10 +294,10 @@ async fn terminating_gateways_show_the_virtual_ips_of_their_services() {
     assert_eq!(found[0]["ServiceTaggedAddresses"], shown);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn manual_virtual_ips_are_assigned_and_released() {
-    let bench = TestServer::new();
-    bench.fake.apply(Command::Virtual(VirtualIpCommand::Begin));
+    let bench = TestServer::new().await;
+
     bench.has(sidecar("web", 20000)).await;
     // The discovery chain shows the virtual IP, and assigning one wakes blocking queries on the chain.
     let chain = bench.get("/v1/discovery-chain/db").await;
@@ -346,9 +349,9 @@ async fn manual_virtual_ips_are_assigned_and_released() {
     assert_eq!(chain["Chain"]["AutoVirtualIPs"], Value::Null);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn exported_services_are_listed_with_their_consumers() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     bench.get("/v1/exported-services").await.is(200, "[]");
     bench.has(json!({"Service": "web", "Port": 80})).await;
     bench.write(json!({"Kind": "exported-services", "Name": "default", "Services": [
@@ -359,9 +362,9 @@ async fn exported_services_are_listed_with_their_consumers() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn proxies_are_merged_with_central_config_on_request() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     bench.has(sidecar("web", 20000)).await;
     bench.put("/v1/config", HTTP).await.is(200, "true");
     let plain = bench.get("/v1/health/connect/web").await.json();
@@ -405,9 +408,9 @@ async fn proxies_are_merged_with_central_config_on_request() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn prepared_queries_find_services_through_the_mesh() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     bench.has(json!({"Service": "web", "Port": 80})).await;
     bench.has(sidecar("web", 20000)).await;
     let query = |name: &str, connect: bool| {
@@ -425,9 +428,9 @@ async fn prepared_queries_find_services_through_the_mesh() {
     assert_eq!(port("plain/execute?connect=true").await, 20000);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn proxy_defaults_response_includes_access_logs_even_if_unset() {
-    let bench = TestServer::with_acls();
+    let bench = TestServer::with_acls().await;
     let entry = json!({"Kind": "proxy-defaults", "Name": "global"});
     let written = bench.put("/v1/config", entry.to_string()).await;
     written.is(200, "true");
@@ -435,9 +438,9 @@ async fn proxy_defaults_response_includes_access_logs_even_if_unset() {
     assert_eq!(shown["AccessLogs"], json!({}));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn agent_service_response_merges_proxy_defaults_into_a_gateway() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     bench.put("/v1/config", HTTP).await.is(200, "true");
     let gateway = r#"{"Name": "edge", "Kind": "mesh-gateway", "Port": 8443}"#;
     bench
@@ -452,11 +455,21 @@ async fn agent_service_response_merges_proxy_defaults_into_a_gateway() {
 
 #[tokio::test(start_paused = true)]
 async fn agent_lists_proxies_promptly_while_servers_are_unresponsive() {
-    let bench = TestServer::new();
+    let server = TestServer::new().await;
+    let bench = server.add_client(2, json!({})).await;
     let web = r#"{"Name": "web", "Port": 80, "Connect": {"SidecarService": {}}}"#;
     bench.put("/v1/agent/service/register", web).await;
-    bench.fake.silent.store(true, Ordering::Relaxed);
-    let start = tokio::time::Instant::now();
+    server.set_delay(HANG);
+    let read = bench.get("/v1/kv/a");
+    let outage = until("the client notices the silence", async || {
+        bench.node.route().are_all_servers_silent()
+    });
+    tokio::select! {
+        got = read => panic!("{got:?}"),
+        () = outage => {}
+    }
+
+    let start = Instant::now();
     let all = bench.get("/v1/agent/services").await.json();
     assert_eq!(all["web-sidecar-proxy"]["Kind"], "connect-proxy");
     assert!(start.elapsed() < Duration::from_millis(500));
@@ -464,17 +477,20 @@ async fn agent_lists_proxies_promptly_while_servers_are_unresponsive() {
 
 #[tokio::test(start_paused = true)]
 async fn agent_service_list_waits_for_proxy_defaults_from_a_slow_server() {
-    let bench = TestServer::new();
+    let server = TestServer::new().await;
+    let bench = server.add_client(2, json!({})).await;
     let defaults =
         r#"{"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}}"#;
     bench.put("/v1/config", defaults).await;
     let web = r#"{"Name": "web", "Port": 80, "Connect": {"SidecarService": {}}}"#;
     bench.put("/v1/agent/service/register", web).await;
-    *bench.fake.read_time.lock() = Duration::from_secs(1);
+    server.set_delay(SECOND);
 
+    let start = Instant::now();
     let all = bench.get("/v1/agent/services").await.json();
     assert_eq!(
         all["web-sidecar-proxy"]["Proxy"]["Config"]["protocol"],
         "http"
     );
+    assert!(start.elapsed() >= SECOND);
 }

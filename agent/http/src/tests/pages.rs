@@ -5,18 +5,14 @@ use std::path::Path;
 
 use super::*;
 
-/// Settings with the built-in UI enabled.
-pub(super) fn settings_with_page() -> Settings {
-    let mut settings = settings();
-    settings.ui.enabled = true;
-    settings
+/// A server with the built-in UI.
+pub(super) async fn with_page() -> TestServer {
+    TestServer::with(json!({"ui_config": {"enabled": true}})).await
 }
 
 /// A server that serves the UI from a directory.
-fn with_folder(folder: &Path) -> TestServer {
-    let mut settings = settings_with_page();
-    settings.ui.dir = Some(folder.to_owned());
-    TestServer::with(settings)
+async fn with_folder(folder: &Path) -> TestServer {
+    TestServer::with(json!({"ui_config": {"dir": folder}})).await
 }
 
 /// Extracts the UI configuration that is embedded in a page.
@@ -26,9 +22,9 @@ fn config_in(page: &str) -> Value {
     serde_json::from_str(config).unwrap()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn every_client_side_route_serves_the_ui_page() {
-    let bench = TestServer::with(settings_with_page());
+    let bench = with_page().await;
     for path in ["/", "/ui", "/ui/index.html"] {
         let got = bench.get(path).await;
         got.is(301, "");
@@ -51,9 +47,9 @@ async fn every_client_side_route_serves_the_ui_page() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn assets_have_a_type_and_unknown_ones_are_not_found() {
-    let bench = TestServer::with(settings_with_page());
+    let bench = with_page().await;
     let got = bench.get("/ui/assets/main.js").await;
     assert_eq!(got.status, 200);
     assert_eq!(got.header("content-type"), "text/javascript; charset=utf-8");
@@ -71,9 +67,9 @@ async fn assets_have_a_type_and_unknown_ones_are_not_found() {
     robots.is(200, "User-agent: *\nDisallow: /\n");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn unchanged_files_are_not_sent_again() {
-    let bench = TestServer::with(settings_with_page());
+    let bench = with_page().await;
     for path in ["/ui/", "/ui/assets/main.js"] {
         let first = bench.get(path).await;
         let ask = |tag: &str| {
@@ -89,9 +85,9 @@ async fn unchanged_files_are_not_sent_again() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn files_are_sent_gzipped_to_clients_that_accept_it() {
-    let bench = TestServer::with(settings_with_page());
+    let bench = with_page().await;
     let plain = bench.get("/ui/assets/main.js").await;
     let mut stream = bench.connect();
     let request = "GET /ui/assets/main.js HTTP/1.1\r\nHost: x\r\nConnection: close\r\nAccept-Encoding: gzip\r\n\r\n";
@@ -110,17 +106,14 @@ async fn files_are_sent_gzipped_to_clients_that_accept_it() {
     assert_eq!(text, plain.body);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn ui_has_security_headers_unless_overridden() {
-    let bench = TestServer::with(settings_with_page());
+    let bench = with_page().await;
     let got = bench.get("/ui/").await;
     let policy = got.header("content-security-policy");
     assert!(policy.contains("script-src 'self'"), "{policy}");
     assert_eq!(got.header("x-frame-options"), "DENY");
-    let bench = TestServer::with(Settings {
-        response_headers: vec![("x-frame-options".into(), "SAMEORIGIN".into())],
-        ..settings_with_page()
-    });
+    let bench = TestServer::with(json!({"ui_config": {"enabled": true}, "http_config": {"response_headers": {"x-frame-options": "SAMEORIGIN"}}})).await;
     let got = bench.get("/ui/").await;
     assert_eq!(got.header("x-frame-options"), "SAMEORIGIN");
     assert_eq!(got.header("x-content-type-options"), "nosniff");
@@ -129,7 +122,7 @@ async fn ui_has_security_headers_unless_overridden() {
     assert_eq!(got.header("content-security-policy"), "");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn ui_directory_replaces_the_built_in_files() {
     let folder = tempfile::tempdir().unwrap();
     let write = |name: &str, text: &str| std::fs::write(folder.path().join(name), text).unwrap();
@@ -138,7 +131,7 @@ async fn ui_directory_replaces_the_built_in_files() {
         "{{if .ACLsEnabled}}acl{{end}}{{.ContentPath}}",
     );
     write("own.css", "p {}");
-    let bench = with_folder(folder.path());
+    let bench = with_folder(folder.path()).await;
     let page = bench.get("/ui/").await;
     page.is(200, "/ui/");
     assert_eq!(
@@ -156,19 +149,19 @@ async fn ui_directory_replaces_the_built_in_files() {
     got.is(500, "index.html:1: there is no value .Nothing");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn missing_index_html_error_names_ui_config_dir() {
     let folder = tempfile::tempdir().unwrap();
     for path in [folder.path().to_owned(), folder.path().join("missing")] {
-        let got = with_folder(&path).get("/ui/").await;
+        let got = with_folder(&path).await.get("/ui/").await;
         assert_eq!(got.status, 404);
         assert!(got.body.contains("ui_config.dir"), "{}", got.body);
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn cross_origin_writes_need_a_preflight_header() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let body = r#"{"Name":"q","Service":{"Service":"web"}}"#;
     let post = async |headers: &str| {
         let request = format!(

@@ -2,30 +2,27 @@
 
 use super::*;
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn kv_write_with_a_malformed_cas_parameter_is_not_applied() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     for query in ["cas=1%", "cas=1;flags=2"] {
         bench.put(&format!("/v1/kv/k?{query}"), "v").await;
         assert_eq!(bench.get("/v1/kv/k").await.status, 404, "{query}");
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn leader_parameter_overrides_discovery_max_stale() {
-    let bench = TestServer::with(Settings {
-        discovery_max_stale: Duration::from_secs(5),
-        ..settings()
-    });
+    let bench = TestServer::with(json!({"discovery_max_stale": "5s"})).await;
     for (query, wanted) in [("", "stale"), ("?leader", "leader")] {
         let found = bench.get(&format!("/v1/catalog/nodes{query}")).await;
         assert_eq!(found.header("x-consul-effective-consistency"), wanted);
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn ignored_parameters_are_listed_in_a_warning() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     for (method, path, wanted) in [
         ("PUT", "kv/k?flags=1&stale&index=0", r#""index", "stale""#),
         ("PUT", "agent/check/fail/c?output=x", r#""output""#),
@@ -46,9 +43,9 @@ async fn ignored_parameters_are_listed_in_a_warning() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn write_with_a_parameter_that_it_does_not_use_changes_nothing() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     bench.put("/v1/kv/a/k", "v").await.is(200, "true");
     for (method, path, wanted) in [
         ("PUT", "kv/a/k?cass=1", r#"did you mean "cas"?"#),
@@ -71,9 +68,9 @@ async fn write_with_a_parameter_that_it_does_not_use_changes_nothing() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn delete_with_recurse_switched_off_deletes_one_key() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     bench.put("/v1/kv/a/k", "v").await.is(200, "true");
     for value in ["false", "False", "0"] {
         bench.put("/v1/kv/a", "v").await.is(200, "true");
@@ -85,9 +82,9 @@ async fn delete_with_recurse_switched_off_deletes_one_key() {
     assert_eq!(bench.get("/v1/kv/a/k").await.status, 404);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn read_is_refused_only_for_a_misspelt_selection() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     for (query, status) in [
         ("pasing", 400),
         ("tags=a", 400),
@@ -99,9 +96,9 @@ async fn read_is_refused_only_for_a_misspelt_selection() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn misspelt_nested_fields_are_refused() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let proxy = json!({"DestinationServiceName": "a", "Upstreams": [{"Datacentre": "dc2"}]});
     let check = json!({"Node": "n", "Name": "c", "Definition": {"Intervall": "5s"}});
     for (request, body, wanted) in [
@@ -193,9 +190,9 @@ async fn misspelt_nested_fields_are_refused() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn objects_that_were_read_can_be_written_back() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let service = json!({"Name": "web", "Port": 80, "Connect": {"SidecarService": {"Port": 81}}});
     let register = "/v1/agent/service/register";
     bench.put(register, service.to_string()).await.is(200, "");
@@ -221,9 +218,9 @@ async fn objects_that_were_read_can_be_written_back() {
         .is(200, "true");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn names_with_stray_spaces_are_refused() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     for (request, body) in [
         ("PUT agent/service/register", json!({"Name": "web "})),
         (
@@ -254,9 +251,9 @@ async fn names_with_stray_spaces_are_refused() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn service_has_at_most_a_thousand_checks() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let checks = vec![json!({"TTL": "1h"}); 1000];
     let service = json!({"Name": "web", "Checks": checks}).to_string();
     bench

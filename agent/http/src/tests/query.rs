@@ -1,31 +1,14 @@
 use super::*;
-use agent_state::Service;
 
 impl TestServer {
     /// Registers an instance of `web` with one check of the given status.
-    fn web(&self, node: &str, tags: &[&str], status: CheckStatus) {
-        let service = Service {
-            id: "web".into(),
-            service: "web".into(),
-            tags: tags.iter().map(|&tag| tag.to_owned()).collect(),
-            ..Service::default()
-        };
-        let check = Check {
-            check_id: "c".into(),
-            service_id: "web".into(),
-            status,
-            ..Check::default()
-        };
-        self.fake.apply(Command::Register(Box::new(Register {
-            node: NodeRow {
-                node: node.into(),
-                address: "10.0.0.1".into(),
-                ..NodeRow::default()
-            },
-            skip_node_update: false,
-            services: vec![service],
-            checks: vec![check],
-        })));
+    async fn web(&self, node: &str, tags: &[&str], status: &str) {
+        let service = json!({"Service": "web", "Tags": tags});
+        let check = json!({"CheckID": "c", "ServiceID": "web", "Status": status});
+        let body = json!({"Node": node, "Address": "10.0.0.1", "Service": service, "Check": check});
+        self.put("/v1/catalog/register", body.to_string())
+            .await
+            .is(200, "true");
     }
 
     async fn prepare(&self, query: Value) -> String {
@@ -48,11 +31,12 @@ impl TestServer {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn unset_prepared_query_fields_are_null() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let query = json!({"Name": "q", "Service": {"Service": "web", "Tags": ["v1"]}});
     let id = bench.prepare(query).await;
+    let index = bench.last_index();
     let wanted = json!({
         "ID": id, "Name": "q", "Session": "", "Token": "",
         "Template": {"Type": "", "Regexp": "", "RemoveEmptyTags": false},
@@ -68,19 +52,19 @@ async fn unset_prepared_query_fields_are_null() {
             "Connect": false,
         },
         "DNS": {"TTL": ""},
-        "CreateIndex": 2, "ModifyIndex": 2,
+        "CreateIndex": index, "ModifyIndex": index,
     });
     let stored = bench.get(&format!("/v1/query/{id}")).await.json();
     assert_eq!(stored, json!([wanted]));
     assert_eq!(bench.get("/v1/query").await.json(), stored);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_prepared_query_is_created_executed_updated_and_deleted() {
-    let bench = TestServer::new();
-    bench.web("n1", &["v1"], CheckStatus::Passing);
-    bench.web("n2", &["v2"], CheckStatus::Warning);
-    bench.web("n3", &["v1"], CheckStatus::Critical);
+    let bench = TestServer::new().await;
+    bench.web("n1", &["v1"], "passing").await;
+    bench.web("n2", &["v2"], "warning").await;
+    bench.web("n3", &["v1"], "critical").await;
     let body = |service: Value| json!({"Name": "q", "Service": service, "DNS": {"TTL": "5s"}});
     let id = bench.prepare(body(json!({"Service": "web"}))).await;
     let shown = bench.get(&format!("/v1/query/{id}")).await;
@@ -140,9 +124,9 @@ async fn a_prepared_query_is_created_executed_updated_and_deleted() {
         .is(404, "Query not found");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_template_with_the_longest_prefix_applies_and_can_be_explained() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let template = |name: &str, service: &str| json!({"Name": name, "Template": {"Type": "name_prefix_match"}, "Service": {"Service": service}});
     bench.prepare(template("", "all")).await;
     bench.prepare(template("geo-", "${name.suffix}")).await;
@@ -154,9 +138,9 @@ async fn the_template_with_the_longest_prefix_applies_and_can_be_explained() {
     assert_eq!(explained["Query"]["Service"]["Service"], "all");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn invalid_queries_are_refused() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let refused = |body: Value| {
         let bench = &bench;
         async move {
@@ -190,10 +174,9 @@ async fn invalid_queries_are_refused() {
     assert_eq!(bench.put("/v1/query/q/execute", "").await.status, 405);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn query_is_deleted_with_its_session() {
-    let bench = TestServer::new();
-    bench.register("a");
+    let bench = TestServer::new().await;
     let session = bench.put("/v1/session/create", "").await.json()["ID"].clone();
     bench
         .prepare(json!({"Session": session.as_str().unwrap().to_uppercase(), "Service": {"Service": "web"}}))
@@ -203,12 +186,12 @@ async fn query_is_deleted_with_its_session() {
     bench.get("/v1/query").await.is(200, "[]");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn node_named_in_near_comes_first_even_if_it_has_no_coordinate() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let nodes: Vec<_> = (0..8).map(|number| format!("n{number}")).collect();
     for node in &nodes {
-        bench.web(node, &[], CheckStatus::Passing);
+        bench.web(node, &[], "passing").await;
     }
     bench
         .prepare(json!({"Name": "q", "Service": {"Service": "web"}}))

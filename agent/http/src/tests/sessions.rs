@@ -6,19 +6,19 @@ async fn create(bench: &TestServer, body: &str) -> String {
     got.json()["ID"].as_str().unwrap().to_owned()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_session_is_created_shown_and_destroyed() {
-    let bench = TestServer::new();
-    bench.register("a");
+    let bench = TestServer::new().await;
     let id = create(&bench, "").await;
+    let index = bench.last_index();
     let expected = json!([{
         "ID": id, "Name": "", "Node": "a", "LockDelay": 15_000_000_000_u64, "Behavior": "release", "TTL": "",
-        "NodeChecks": ["serfHealth"], "ServiceChecks": null, "CreateIndex": 3, "ModifyIndex": 3,
+        "NodeChecks": ["serfHealth"], "ServiceChecks": null, "CreateIndex": index, "ModifyIndex": index,
     }]);
     for path in ["list".to_owned(), "node/A".into(), format!("info/{id}")] {
         let got = bench.get(&format!("/v1/session/{path}")).await;
         assert_eq!(got.json(), expected, "{path}");
-        assert_eq!(got.index(), 3, "{path}");
+        assert_eq!(got.index(), index, "{path}");
     }
     let renewed = bench.put(&format!("/v1/session/renew/{id}"), "").await;
     assert_eq!(renewed.json(), expected);
@@ -41,10 +41,9 @@ async fn a_session_is_created_shown_and_destroyed() {
         .is(404, &format!("Session id '{id}' not found"));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_lock_is_held_by_one_session_until_released() {
-    let bench = TestServer::new();
-    bench.register("a");
+    let bench = TestServer::new().await;
     let first = create(&bench, "{}").await;
     let second = create(&bench, "{}").await;
     bench
@@ -71,14 +70,14 @@ async fn a_lock_is_held_by_one_session_until_released() {
     assert_eq!(bench.get("/v1/kv/k").await.json()[0].get("Session"), None);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn bad_requests_are_refused_with_consuls_messages() {
-    let bench = TestServer::new();
+    let bench = TestServer::with_empty_catalog().await;
     bench
         .put("/v1/session/create", "")
         .await
         .is(500, "apply failed: Missing node registration");
-    bench.register("a");
+    bench.register("a").await;
     for (body, status, text) in [
         ("{", 400, "Request decode failed: unexpected EOF"),
         (
@@ -119,9 +118,9 @@ async fn bad_requests_are_refused_with_consuls_messages() {
         .is(404, "Session id 'bad' not found");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn huge_lock_delay_is_capped_to_fit_an_i64() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     bench
         .put(
             "/v1/catalog/register",

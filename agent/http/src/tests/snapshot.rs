@@ -2,20 +2,43 @@ use super::*;
 use agent_client::archive::{self, About};
 use agent_state::{AclCommand, AclToken};
 
-#[tokio::test]
+impl TestServer {
+    pub(super) async fn restore(&self, store: &Store) -> TestResponse {
+        let state = store.encode();
+        let about = About::new(1, store.last_index().max(1), 3, state.len() as u64);
+        self.put(
+            "/v1/snapshot",
+            archive::write(&about, vec![state.into()]).concat(),
+        )
+        .await
+    }
+}
+
+/// The state of another cluster, after one command.
+fn state_after(command: Command) -> Store {
+    let mut store = Store::default();
+    assert_eq!(
+        store.apply(
+            1,
+            &Stamped {
+                unix_ms: 0,
+                command
+            }
+        ),
+        Outcome::Done
+    );
+    store
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_snapshot_is_saved_and_restored() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     bench.put("/v1/kv/a", "1").await.is(200, "true");
-    bench.register("n");
-    let mut stream = bench.connect();
-    let request = b"GET /v1/snapshot?stale HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n";
-    stream.write_all(request).await.unwrap();
-    let mut response = Vec::new();
-    stream.read_to_end(&mut response).await.unwrap();
-    assert_eq!(bench.calls(), ["save true"]);
+    bench.register("n").await;
+    let response = bench.exchange("GET", "/v1/snapshot?stale", b"").await;
     let head = String::from_utf8_lossy(&response).to_lowercase();
     assert!(head.contains("\r\nx-consul-knownleader: true\r\n"));
-    assert!(head.contains("\r\nx-consul-lastcontact: 7\r\n"));
+    assert!(head.contains("\r\nx-consul-lastcontact: 0\r\n"));
     let archive = body(&response);
     bench.put("/v1/kv/a", "2").await.is(200, "true");
     bench.put("/v1/kv/b", "3").await.is(200, "true");
@@ -23,7 +46,7 @@ async fn a_snapshot_is_saved_and_restored() {
     restored.is(200, "");
     bench.get("/v1/kv/a?raw").await.is(200, "1");
     bench.get("/v1/kv/b").await.is(404, "");
-    let index = bench.fake.shared.load().last_index();
+    let index = bench.last_index();
     assert_eq!(bench.get("/v1/kv/a").await.index(), index);
     assert_eq!(bench.get("/v1/catalog/nodes").await.index(), index);
     let mut damaged = archive.clone();
@@ -36,12 +59,25 @@ async fn a_snapshot_is_saved_and_restored() {
     let damaged = "the Consul snapshot is truncated or corrupt: ";
     assert!(refused.body.starts_with(damaged), "{refused:?}");
     // The refused snapshots did not reach the Raft log.
-    assert_eq!(bench.fake.shared.load().last_index(), index);
+    assert_eq!(bench.last_index(), index);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
+async fn only_a_stale_snapshot_is_saved_without_a_leader() {
+    let bench = TestServer::new().await;
+    let follower = bench.add_voter(2).await;
+    bench.node.shutdown().await;
+    follower
+        .get("/v1/snapshot")
+        .await
+        .is(500, "No cluster leader");
+    let stale = follower.exchange("GET", "/v1/snapshot?stale", b"").await;
+    assert!(archive::read(&body(&stale).into()).is_ok());
+}
+
+#[tokio::test(start_paused = true)]
 async fn consul_snapshot_is_restored_and_skipped_items_are_reported() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     bench.put("/v1/kv/own", "1").await.is(200, "true");
     let archive = include_bytes!("../../../../tests/consul-snapshots/with-acls.snap");
     let restored = bench.put("/v1/snapshot", archive).await;
@@ -51,7 +87,7 @@ async fn consul_snapshot_is_restored_and_skipped_items_are_reported() {
     assert!(left_out.iter().any(|item| item["Type"] == "Peering"));
     bench.get("/v1/kv/greeting?raw").await.is(200, "hello");
     bench.get("/v1/kv/own").await.is(404, "");
-    let index = bench.fake.shared.load().state_index();
+    let index = bench.store().await.state_index();
     assert_eq!(bench.get("/v1/kv/greeting").await.index(), index);
     let saved = agent_data_dir::consul_snapshot::read(archive)
         .unwrap()
@@ -70,9 +106,9 @@ async fn consul_snapshot_is_restored_and_skipped_items_are_reported() {
     bench.get("/v1/kv/greeting?raw").await.is(200, "hello");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_snapshot_that_an_older_server_could_not_read_is_refused() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let token = AclToken {
         name: "Ann".into(),
         accessor: Uuid::from_u128(31),
@@ -80,68 +116,51 @@ async fn a_snapshot_that_an_older_server_could_not_read_is_refused() {
         ..AclToken::default()
     };
     let named = Command::Acl(AclCommand::set_token(Box::new(token), 0));
-    assert_eq!(bench.fake.apply(named), Outcome::Done);
-    let state = bench.fake.shared.load().encode();
-    let about = About::new(1, 2, 3, state.len() as u64);
-    let snapshot = archive::write(&about, vec![state.into()]).concat();
+    let store = state_after(named);
 
-    bench.fake.upgrading.store(true, Ordering::SeqCst);
-    let index = bench.fake.shared.load().last_index();
-    let refused = bench.put("/v1/snapshot", &snapshot).await;
+    let old = bench.add_server_without(Feature::TokenNames).await;
+    let index = bench.last_index();
+    let refused = bench.restore(&store).await;
     assert_eq!(refused.status, 500);
     assert!(refused.body.contains("upgrade it first"), "{refused:?}");
-    assert_eq!(bench.fake.shared.load().last_index(), index);
-    bench.fake.upgrading.store(false, Ordering::SeqCst);
-    bench.put("/v1/snapshot", &snapshot).await.is(200, "");
+    assert_eq!(bench.last_index(), index);
+    old.leave().await;
+    bench.restore(&store).await.is(200, "");
 }
 
-#[tokio::test]
-async fn restore_raises_indexes_only_if_all_servers_support_index_offsets() {
-    let other = TestServer::new();
-    other
-        .fake
-        .apply(Command::SetClusterId(uuid::Uuid::from_u128(7)));
-    let state = other.fake.shared.load().encode();
-    let about = About::new(1, 1_000_000, 3, state.len() as u64);
-    let snapshot = archive::write(&about, vec![state.into()]).concat();
-    for is_upgrading in [true, false] {
-        let bench = TestServer::new();
-        bench.fake.upgrading.store(is_upgrading, Ordering::SeqCst);
-        bench.put("/v1/snapshot", &snapshot).await.is(200, "");
-        assert_eq!(bench.fake.shared.load().has_index_offset(), !is_upgrading);
-    }
+#[tokio::test(start_paused = true)]
+async fn restoring_the_snapshot_of_another_cluster_raises_indexes() {
+    let bench = TestServer::new().await;
+    let other = state_after(Command::SetClusterId(Uuid::from_u128(7)));
+    bench.restore(&other).await.is(200, "");
+    assert!(bench.get("/v1/catalog/nodes").await.index() > bench.last_index());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn restoring_the_clusters_own_snapshot_does_not_raise_indexes_again() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     bench
         .put("/v1/snapshot?index-above=5", "")
         .await
         .is(200, "");
-    let saved = bench.fake.shared.load().without_history();
-    let state = saved.encode();
-    let index = saved.last_index();
-    let snapshot = archive::write(
-        &About::new(1, index, 3, state.len() as u64),
-        vec![state.into()],
-    )
-    .concat();
-    bench.put("/v1/snapshot", &snapshot).await.is(200, "");
+    let saved = bench.store().await;
+    let index = saved.state_index();
+    assert!(index > bench.last_index());
+    bench.restore(&saved).await.is(200, "");
     // The restore takes two log entries: one part and the commit.
-    assert_eq!(bench.fake.shared.load().state_index(), index + 2);
+    assert_eq!(bench.store().await.state_index(), index + 2);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_unknown_datacenter_is_reported_before_the_archive_is_read() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let refused = bench.put("/v1/snapshot?dc=dc9", "").await;
     refused.is(500, "No path to datacenter");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_snapshot_that_is_too_large_is_refused_with_a_remedy() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let max = (agent_env::memory_limit().unwrap_or(0) / 4).max(1 << 30);
     let size = max + 1;
     let head = format!("PUT /v1/snapshot HTTP/1.1\r\nHost: x\r\nContent-Length: {size}\r\n\r\n");
@@ -175,9 +194,9 @@ fn body(response: &[u8]) -> Vec<u8> {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn gauges_are_read_when_metrics_are_requested() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     bench.put("/v1/kv/a", "1").await.is(200, "true");
     let metrics = bench.get("/v1/agent/metrics").await.json();
     let gauges = metrics["Gauges"].as_array().unwrap();
@@ -190,10 +209,10 @@ async fn gauges_are_read_when_metrics_are_requested() {
     assert_eq!(entries.unwrap()["Value"], 1.0);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn absurd_index_above_is_refused() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let path = format!("/v1/snapshot?index-above={}", u64::MAX);
     assert_eq!(bench.put(&path, "").await.status, 400);
-    assert!(!bench.fake.shared.load().has_index_offset());
+    assert!(bench.store().await.state_index() <= bench.last_index());
 }

@@ -37,9 +37,9 @@ impl TestServer {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn invalid_topology_requests_are_refused() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     for (path, text) in [
         ("service-topology/?kind=", "Missing service name"),
         ("service-topology/web", "Missing service kind"),
@@ -70,9 +70,9 @@ async fn invalid_topology_requests_are_refused() {
     assert_eq!(reply.json(), nothing);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn topology_endpoint_lists_upstreams_and_downstreams_with_their_intentions() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     bench.fill_mesh().await;
     let intention = json!({"SourceName": "web", "DestinationName": "db", "Action": "deny"});
     let reply = bench
@@ -113,9 +113,9 @@ async fn topology_endpoint_lists_upstreams_and_downstreams_with_their_intentions
     assert_eq!(db["Upstreams"], json!([]));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn topology_lists_an_upstream_defined_only_by_a_resolver_without_nodes() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     bench.fill_mesh().await;
     let upstreams = json!([{"DestinationName": "store", "LocalBindPort": 2}]);
     let proxy = json!({
@@ -139,9 +139,9 @@ async fn topology_lists_an_upstream_defined_only_by_a_resolver_without_nodes() {
     assert_eq!(db["Downstreams"][0]["Name"], "web");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn services_of_an_ingress_gateway_are_listed_with_their_dns_addresses() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     bench.fill_mesh().await;
     let entry = json!({
         "Kind": "ingress-gateway",
@@ -187,9 +187,9 @@ async fn services_of_an_ingress_gateway_are_listed_with_their_dns_addresses() {
     assert_eq!(behind.json()[0]["GatewayConfig"], json!({}));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn gateway_intentions_endpoint_lists_each_matching_intention_once() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     bench.fill_mesh().await;
     let gateway = json!({"Kind": "terminating-gateway", "Name": "out", "Services": [{"Name": "db"}, {"Name": "web"}]});
     bench.entry(gateway).await;
@@ -215,17 +215,15 @@ async fn gateway_intentions_endpoint_lists_each_matching_intention_once() {
     assert_eq!(ends, [("web", "db"), ("*", "web"), ("x", "*")]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn blocking_topology_query_returns_when_an_intention_changes() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     bench.fill_mesh().await;
     let path = format!("{TOPOLOGY}web?kind=");
     let index = bench.get(&path).await.index();
     let waiting = format!("{path}&index={index}&wait=10m");
     let (reply, ()) = tokio::join!(bench.get(&waiting), async {
-        while bench.fake.shared.waiting() == 0 {
-            tokio::task::yield_now().await;
-        }
+        bench.until_a_query_waits().await;
         let sources = json!([{"Name": "web", "Action": "deny"}]);
         let entry = json!({"Kind": "service-intentions", "Name": "db", "Sources": sources});
         bench.entry(entry).await;

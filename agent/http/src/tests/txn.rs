@@ -7,9 +7,9 @@ fn ops(ops: Value) -> String {
     ops.to_string()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn transaction_applies_all_operations_and_returns_values_only_for_reads() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let body = ops(json!([
         {"KV": {"Verb": "set", "Key": "a", "Value": HELLO, "Flags": 42}},
         {"KV": {"Verb": "check-not-exists", "Key": "b"}},
@@ -17,16 +17,17 @@ async fn transaction_applies_all_operations_and_returns_values_only_for_reads() 
         {"KV": {"Verb": "delete", "Key": "none"}},
     ]));
     let got = bench.put("/v1/txn", body).await;
+    let index = bench.last_index();
     got.is(
         200,
-        r#"{"Results":[{"KV":{"LockIndex":0,"Key":"a","Flags":42,"Value":null,"CreateIndex":2,"ModifyIndex":2}},{"KV":{"LockIndex":0,"Key":"a","Flags":42,"Value":"aGVsbG8=","CreateIndex":2,"ModifyIndex":2}}],"Errors":null}"#,
+        &format!(r#"{{"Results":[{{"KV":{{"LockIndex":0,"Key":"a","Flags":42,"Value":null,"CreateIndex":{index},"ModifyIndex":{index}}}}},{{"KV":{{"LockIndex":0,"Key":"a","Flags":42,"Value":"aGVsbG8=","CreateIndex":{index},"ModifyIndex":{index}}}}}],"Errors":null}}"#),
     );
-    assert_eq!(bench.get("/v1/kv/a").await.index(), 2);
+    assert_eq!(bench.get("/v1/kv/a").await.index(), index);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_failed_operation_is_named_and_the_transaction_rolled_back() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let body = ops(json!([
         {"KV": {"Verb": "set", "Key": "a", "Value": HELLO}},
         {"KV": {"Verb": "get", "Key": "none"}},
@@ -39,9 +40,9 @@ async fn a_failed_operation_is_named_and_the_transaction_rolled_back() {
     bench.get("/v1/kv/a").await.is(404, "");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn validation_and_state_errors_are_reported_together() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let body = ops(json!([
         {"KV": {"Verb": "get", "Key": "none"}},
         {"KV": {"Verb": "lock", "Key": "a", "Value": HELLO}},
@@ -56,9 +57,10 @@ async fn validation_and_state_errors_are_reported_together() {
     bench.get("/v1/kv/b").await.is(404, "");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn invalid_operations_never_reach_the_log() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
+    let index = bench.last_index();
     let body = ops(json!([
         {"KV": {"Verb": "set", "Key": "a"}},
         {"KV": {"Verb": "bogus", "Key": "a"}},
@@ -98,24 +100,25 @@ async fn invalid_operations_never_reach_the_log() {
         ),
     ];
     assert_eq!(errors, wanted.map(|(at, text)| (at, text.to_owned())));
-    assert_eq!(bench.fake.shared.load().last_index(), 1);
+    assert_eq!(bench.last_index(), index);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn read_only_transactions_are_not_logged() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     bench.put("/v1/kv/a", "hello").await.is(200, "true");
+    let index = bench.last_index();
     let body = ops(
         json!([{"KV": {"Verb": "get-tree", "Key": "a"}}, {"KV": {"Verb": "get-or-empty", "Key": "b"}}]),
     );
     let got = bench.put("/v1/txn?stale", body).await;
     got.is(
         200,
-        r#"{"Results":[{"KV":{"LockIndex":0,"Key":"a","Flags":0,"Value":"aGVsbG8=","CreateIndex":2,"ModifyIndex":2}},{"KV":{"LockIndex":0,"Key":"b","Flags":0,"Value":null,"CreateIndex":0,"ModifyIndex":0}}],"Errors":null,"Index":2,"LastContact":7000000,"KnownLeader":true,"ConsistencyLevel":"","NotModified":false,"Backend":0,"ResultsFilteredByACLs":false}"#,
+        &format!(r#"{{"Results":[{{"KV":{{"LockIndex":0,"Key":"a","Flags":0,"Value":"aGVsbG8=","CreateIndex":{index},"ModifyIndex":{index}}}}},{{"KV":{{"LockIndex":0,"Key":"b","Flags":0,"Value":null,"CreateIndex":0,"ModifyIndex":0}}}}],"Errors":null,"Index":{index},"LastContact":0,"KnownLeader":true,"ConsistencyLevel":"","NotModified":false,"Backend":0,"ResultsFilteredByACLs":false}}"#),
     );
-    assert_eq!(got.header("x-consul-lastcontact"), "7");
+    assert_eq!(got.header("x-consul-lastcontact"), "0");
     assert_eq!(got.header("x-consul-index"), "");
-    assert_eq!(bench.fake.shared.load().last_index(), 2);
+    assert_eq!(bench.last_index(), index);
     let body = ops(json!([{"KV": {"Verb": "get", "Key": "none"}}]));
     let got = bench.put("/v1/txn", body).await;
     assert_eq!(got.status, 409);
@@ -125,9 +128,9 @@ async fn read_only_transactions_are_not_logged() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn transaction_writes_and_reads_nodes_services_and_checks() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let body = ops(json!([
         {"Node": {"Verb": "set", "Node": {"Node": "n", "Address": "10.0.0.1", "Meta": {"Rack": "A"}}}},
         {"Service": {"Verb": "set", "Node": "n", "Service": {"ID": "w1", "Service": "web", "Port": 80}}},
@@ -140,17 +143,18 @@ async fn transaction_writes_and_reads_nodes_services_and_checks() {
     assert_eq!(results[1]["Service"]["Service"], "web");
     assert_eq!(results[2]["Check"]["ServiceName"], "web");
     assert_eq!(results[0]["Node"]["TaggedAddresses"], Value::Null);
+    let index = results[1]["Service"]["ModifyIndex"].as_u64().unwrap();
     let cas = |index: u64| {
         ops(
             json!([{"Service": {"Verb": "cas", "Node": "n", "Service": {"ID": "w1", "Service": "web", "Port": 81, "ModifyIndex": index}}}]),
         )
     };
-    let got = bench.put("/v1/txn", cas(9)).await;
+    let got = bench.put("/v1/txn", cas(index + 1)).await;
     assert_eq!(
         got.json()["Errors"][0]["What"],
         "failed to set service \"w1\" on node \"n\", index is stale"
     );
-    assert_eq!(bench.put("/v1/txn", cas(2)).await.status, 200);
+    assert_eq!(bench.put("/v1/txn", cas(index)).await.status, 200);
     let body = ops(json!([{"Service": {"Verb": "delete", "Node": "n", "Service": {"ID": "w1"}}}]));
     bench
         .put("/v1/txn", body)
@@ -158,9 +162,9 @@ async fn transaction_writes_and_reads_nodes_services_and_checks() {
         .is(200, r#"{"Results":[],"Errors":null}"#);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn unprintable_names_are_refused_in_writes() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let node = |verb: &str| json!({"Node": {"Verb": verb, "Node": {"Node": "n\n", "Address": "10.0.0.1"}}});
     let service =
         json!({"Service": {"Verb": "set", "Node": "n", "Service": {"Service": "web\u{2028}"}}});
@@ -176,9 +180,9 @@ async fn unprintable_names_are_refused_in_writes() {
     assert_eq!(got.status, 200, "{got:?}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn transactions_above_the_limits_are_refused() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let many: Vec<_> = (0..129)
         .map(|n| json!({"KV": {"Verb": "set", "Key": format!("k{n}")}}))
         .collect();
@@ -193,18 +197,15 @@ async fn transactions_above_the_limits_are_refused() {
     let got = bench.put("/v1/txn", vec![b'['; 600_000]).await;
     assert_eq!(got.status, 413);
     assert!(got.body.ends_with("#txn_max_req_len."), "{}", got.body);
-    let bench = TestServer::with(Settings {
-        kv_max_value_size: 8,
-        ..settings()
-    });
+    let bench = TestServer::with(json!({"limits": {"kv_max_value_size": 8}})).await;
     let body =
         ops(json!([{"KV": {"Verb": "set", "Key": "a", "Value": "YWFhYWFhYWFhYWFhYWFhYWFhYWE="}}]));
     assert_eq!(bench.put("/v1/txn", body).await.status, 413);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn body_that_is_not_a_list_of_operations_is_refused() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     bench
         .put("/v1/txn", "")
         .await
@@ -222,11 +223,11 @@ async fn body_that_is_not_a_list_of_operations_is_refused() {
     assert_eq!(bench.get("/v1/txn").await.status, 405);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn registration_may_change_the_id_of_an_external_node_but_not_of_an_agent_node() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     for (number, check, status) in [(1, "c", 200), (2, SERF_HEALTH, 200), (3, "c", 500)] {
-        let id = Uuid::from_u128(number);
+        let id = Uuid::from_u128(100 + number);
         let check = json!({"CheckID": check, "Name": "c", "Status": "passing"});
         let body = json!({"Node": "db", "ID": id, "Address": "10.0.0.1", "Check": check});
         assert_eq!(
@@ -247,10 +248,10 @@ async fn registration_may_change_the_id_of_an_external_node_but_not_of_an_agent_
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn transaction_can_change_the_node_id_only_of_an_external_node() {
-    let bench = TestServer::new();
-    let node = |verb: &str, id: u128, index: &Value| json!({"Node": {"Verb": verb, "Node": {"Node": "db", "ID": Uuid::from_u128(id), "ModifyIndex": index}}});
+    let bench = TestServer::new().await;
+    let node = |verb: &str, id: u128, index: &Value| json!({"Node": {"Verb": verb, "Node": {"Node": "db", "ID": Uuid::from_u128(100 + id), "ModifyIndex": index}}});
     let mut index = json!(0);
     let key = json!({"KV": {"Verb": "get", "Key": "none"}});
     for (verb, id) in [("set", 1), ("set", 2), ("cas", 3)] {
@@ -265,7 +266,7 @@ async fn transaction_can_change_the_node_id_only_of_an_external_node() {
             .json();
         assert_eq!(
             done["Results"][0]["Node"]["ID"],
-            json!(Uuid::from_u128(id)),
+            json!(Uuid::from_u128(100 + id)),
             "{done}"
         );
         assert_eq!(done["Results"][1], Value::Null);
@@ -285,7 +286,14 @@ async fn transaction_can_change_the_node_id_only_of_an_external_node() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn null_is_an_empty_transaction() {
-    assert_eq!(TestServer::new().put("/v1/txn", "null\n").await.status, 200);
+    assert_eq!(
+        TestServer::new()
+            .await
+            .put("/v1/txn", "null\n")
+            .await
+            .status,
+        200
+    );
 }

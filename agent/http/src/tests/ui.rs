@@ -1,7 +1,10 @@
 //! Tests of the endpoints that Consul's web UI uses.
 
+use super::autopilot::stable_since;
 use super::*;
+use agent_leader::autopilot::ServerHealth;
 use agent_state::{HistoryEntry, HistoryEvent};
+use agent_types::version::AGENT_VERSION;
 
 impl TestServer {
     async fn add(&self, node: &str, service: Value, status: &str) {
@@ -37,9 +40,9 @@ impl TestServer {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn nodes_are_shown_with_services_and_checks() {
-    let bench = TestServer::new();
+    let bench = TestServer::with_empty_catalog().await;
     bench.get("/v1/internal/ui/nodes").await.is(200, "[]");
     bench.fill().await;
     let reply = bench.get("/v1/internal/ui/nodes").await;
@@ -73,9 +76,9 @@ async fn nodes_are_shown_with_services_and_checks() {
     assert_eq!(chosen.json().as_array().unwrap().len(), 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn versions_come_from_node_meta_or_else_gossip() {
-    let bench = TestServer::new();
+    let bench = TestServer::with_empty_catalog().await;
     for (node, address, meta) in [
         ("known", "127.0.0.1", json!({"rack": "1"})),
         ("says", "127.0.0.1", json!({"consul-version": "9"})),
@@ -92,14 +95,17 @@ async fn versions_come_from_node_meta_or_else_gossip() {
         .iter()
         .map(|n| &n["Meta"])
         .collect();
-    assert_eq!(metas[0], &json!({"rack": "1", "consul-version": "1.19.0"}));
+    assert_eq!(
+        metas[0],
+        &json!({"rack": "1", "consul-version": agent_types::version::VERSION})
+    );
     assert_eq!(metas[1], &json!({"consul-version": "9"}));
     assert_eq!(metas[2], &json!({}));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn ui_service_list_has_tags_nodes_and_check_counts_for_each_service() {
-    let bench = TestServer::new();
+    let bench = TestServer::with_empty_catalog().await;
     bench.get("/v1/internal/ui/services").await.is(200, "[]");
     bench.fill().await;
     let services = bench.get("/v1/internal/ui/services").await.json();
@@ -150,9 +156,9 @@ async fn ui_service_list_has_tags_nodes_and_check_counts_for_each_service() {
     assert_eq!(services[0]["ChecksCritical"], 0);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn ui_service_list_with_health_parameter_counts_all_instances_by_status() {
-    let bench = TestServer::new();
+    let bench = TestServer::with_empty_catalog().await;
     bench.fill().await;
     let counts = |passing: usize, warning: usize, critical: usize, maintenance: usize| json!({"Passing": passing, "Warning": warning, "Critical": critical, "Maintenance": maintenance});
     let path = "/v1/internal/ui/services?health";
@@ -180,9 +186,9 @@ async fn ui_service_list_with_health_parameter_counts_all_instances_by_status() 
     assert_eq!(db().await, counts(0, 0, 2, 2));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn syntax_errors_have_line_and_column() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let check = async |format: &str, text: &[u8]| {
         let path = format!("/v1/internal/ui/syntax/a/b?format={format}");
         bench.send("POST", &path, text).await
@@ -208,9 +214,9 @@ async fn syntax_errors_have_line_and_column() {
     binary.is(400, "The value is not UTF-8 text");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn ui_service_list_shows_the_number_of_services_linked_to_a_gateway() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     bench.fill().await;
     let entry = json!({
         "Kind": "terminating-gateway",
@@ -241,9 +247,9 @@ async fn ui_service_list_shows_the_number_of_services_linked_to_a_gateway() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn catalog_overview_counts_nodes_and_services_by_their_worst_check_status() {
-    let bench = TestServer::new();
+    let bench = TestServer::with_empty_catalog().await;
     let path = "/v1/internal/ui/catalog-overview";
     let nothing = json!({"Nodes": null, "Services": null, "Checks": null});
     assert_eq!(bench.get(path).await.json(), nothing);
@@ -269,18 +275,17 @@ async fn catalog_overview_counts_nodes_and_services_by_their_worst_check_status(
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn blocking_queries_see_changes_of_nodes_services_and_checks() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     bench.fill().await;
-    let index = bench.get("/v1/internal/ui/nodes").await.index();
+
     let web = json!({"Service": "web"});
-    for (at, status) in [(index, "warning"), (index + 1, "passing")] {
+    for status in ["warning", "passing"] {
+        let at = bench.get("/v1/internal/ui/nodes").await.index();
         let path = format!("/v1/internal/ui/node/one?index={at}&wait=10m");
         let (reply, ()) = tokio::join!(bench.get(&path), async {
-            while bench.fake.shared.waiting() == 0 {
-                tokio::task::yield_now().await;
-            }
+            bench.until_a_query_waits().await;
             bench.add("one", web.clone(), status).await;
         });
         assert!(reply.index() > at, "{reply:?}");
@@ -288,42 +293,50 @@ async fn blocking_queries_see_changes_of_nodes_services_and_checks() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn cluster_overview_shows_problems_and_history_even_without_a_leader() {
-    let bench = TestServer::new();
-    let id = Uuid::from_u128(7);
-    bench.fake.apply(Command::SetClusterId(id));
-    bench.fake.apply(Command::History(Box::new(HistoryEntry {
-        unix_ms: 1_604_670_704_500,
-        event: HistoryEvent::FormedAlone,
-        raft_id: 3,
-        node: "a".into(),
-        text: "a formed the cluster with -bootstrap".into(),
-        evidence: "voters: a".into(),
-        index: 0,
-    })));
-    bench.fake.apply(Command::History(Box::new(HistoryEntry {
-        unix_ms: 1_604_670_705_250,
-        event: HistoryEvent::Voter,
-        raft_id: 3,
-        node: "a".into(),
-        text: "a stopped gracefully".into(),
-        // Logs and snapshots contain this form.
-        evidence: "process 17 stopped 0.7.0".into(),
-        index: 0,
-    })));
+    let bench = TestServer::new().await;
+    let follower = bench.add_voter(2).await;
+
+    bench
+        .apply(Command::History(Box::new(HistoryEntry {
+            unix_ms: 1_604_670_704_500,
+            event: HistoryEvent::FormedAlone,
+            raft_id: 3,
+            node: "a".into(),
+            text: "a formed the cluster with -bootstrap".into(),
+            evidence: "voters: a".into(),
+            index: 0,
+        })))
+        .await;
+    bench
+        .apply(Command::History(Box::new(HistoryEntry {
+            unix_ms: 1_604_670_705_250,
+            event: HistoryEvent::Voter,
+            raft_id: 3,
+            node: "a".into(),
+            text: "a stopped gracefully".into(),
+            // Logs and snapshots contain this form.
+            evidence: "process 17 stopped 0.7.0".into(),
+            index: 0,
+        })))
+        .await;
+    let [leader, slow] = bench.make_unhealthy(&follower).await;
     let path = "/v1/internal/ui/cluster";
     let mut shown = bench.get(path).await.json();
-    let history = json!([{
+    let formed = json!({
         "At": "2020-11-06T13:51:44Z",
         "Event": "formed",
         "Node": "a",
         "Text": "a formed the cluster with -bootstrap",
         "Evidence": "voters: a",
-    }]);
-    assert_eq!(shown["History"].take(), history);
+    });
+    // The leader's own entries come first.
+    let last = |entries: &Value| entries.as_array().unwrap().last().unwrap().clone();
+    assert_eq!(last(&shown["History"].take()), formed);
     let timeline = shown["Timeline"].take();
-    assert_eq!(timeline[0]["Event"], "bootstrapped");
+    let [bootstrapped, last_event] = timeline.as_array().unwrap().last_chunk().unwrap();
+    assert_eq!(bootstrapped["Event"], "bootstrapped");
     let stopped = json!({
         "UnixMilliseconds": 1_604_670_705_250_u64,
         "Event": "stopped",
@@ -333,26 +346,27 @@ async fn cluster_overview_shows_problems_and_history_even_without_a_leader() {
         "Text": "a stopped gracefully",
         "Evidence": "",
     });
-    assert_eq!(timeline[1], stopped);
-    let server = |n: u8, status: &str, healthy: bool, contact: &str| {
+    assert_eq!(*last_event, stopped);
+    let server = |health: &ServerHealth, n: u8, name: &str, status: &str, contact: &str| {
         json!({
-            "Name": format!("s{n}"),
+            "Name": name,
             "ID": Uuid::from_u128(n.into()),
             "Address": format!("127.0.0.{n}:8300"),
             "Version": "1.19.0",
-            "Release": "",
+            "Release": AGENT_VERSION,
             "Status": status,
-            "Healthy": healthy,
+            "Healthy": n == 1,
             "LastContact": contact,
-            "LastTerm": 2,
-            "LastIndex": 90,
-            "StableSince": "2020-11-06T13:51:44Z",
-            "Bootstrap": false,
+            "LastTerm": health.last_term,
+            "LastIndex": health.last_index,
+            "StableSince": stable_since(health),
+            "Bootstrap": n == 1,
         })
     };
+    let contact = format!("{}ms", slow.last_contact.unwrap().as_millis());
     let servers = [
-        server(1, "leader", true, "0s"),
-        server(3, "voter", false, "3ms"),
+        server(&leader, 1, "a", "leader", "0s"),
+        server(&slow, 2, "b", "voter", &contact),
     ];
     assert_eq!(shown["Servers"].take(), json!(servers));
     let problems = shown["Problems"].take();
@@ -360,36 +374,49 @@ async fn cluster_overview_shows_problems_and_history_even_without_a_leader() {
     assert_eq!(problems[0]["Severity"], "critical");
     assert_eq!(problems[1]["Severity"], "warning");
     let what = problems[1]["What"].as_str().unwrap();
-    assert!(what.starts_with("Server s3 is not healthy"), "{what}");
+    assert!(what.starts_with("Server b is not healthy"), "{what}");
     assert!(problems[1]["Remedy"].is_string());
+    assert_eq!(shown["Catalog"].take()["Nodes"]["Total"], 2);
+    assert!(shown["State"].take()["Bytes"].is_u64());
+    assert_eq!(shown["Access"].take()["ACLs"], "disabled");
+    let certificates = shown["Certificates"].take();
+    assert_eq!(
+        certificates[0]["Name"],
+        "Root certificate of the service mesh (Consul CA Primary Cert)"
+    );
     let rest = json!({
-        "ClusterID": id,
+        "ClusterID": bench.store().await.cluster_id(),
         "Datacenter": "dc1",
-        "Node": "",
-        "Release": agent_types::version::AGENT_VERSION,
+        "Node": "a",
+        "PID": 1,
+        "Release": AGENT_VERSION,
         "Catalog": null,
         "State": null,
         "Access": null,
         "Survivor": null,
-        "Leader": "s1",
+        "Leader": "a",
         "Voters": 2,
         "Quorum": 2,
         "FailureTolerance": 0,
         "Servers": null,
         "Problems": null,
-        "Certificates": [],
+        "Certificates": null,
         "History": null,
         "Timeline": null,
         "Restarting": [],
     });
     assert_eq!(shown, rest);
 
-    bench.fake.leaderless.store(true, Ordering::SeqCst);
+    follower.node.shutdown().await;
+    until("the quorum is lost", async || {
+        bench.get(path).await.json()["Leader"] == ""
+    })
+    .await;
     let reply = bench.get(path).await;
     assert_eq!(reply.status, 200);
     let shown = reply.json();
     assert_eq!(shown["Leader"], "");
-    assert_eq!(shown["History"], history);
+    assert_eq!(last(&shown["History"]), formed);
     assert_eq!(shown["Problems"][0]["Severity"], "critical");
     let server = &shown["Servers"][0];
     assert_eq!(
@@ -398,9 +425,9 @@ async fn cluster_overview_shows_problems_and_history_even_without_a_leader() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn imported_and_exported_services_of_peers_are_empty_lists() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     for path in [
         "/v1/imported-services",
         "/v1/internal/ui/exported-services?peer=p",
@@ -409,9 +436,9 @@ async fn imported_and_exported_services_of_peers_are_empty_lists() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn proxies_without_a_mode_inherit_it_from_config_entries() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     for (name, mode) in [("api", "direct"), ("db", ""), ("web", "")] {
         let proxy = json!({
             "Kind": "connect-proxy",

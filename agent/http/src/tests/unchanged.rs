@@ -1,19 +1,19 @@
-//! Tests of blocking queries whose response a write does not change. The paused clock advances only while all requests are
-//! waiting.
-
-use tokio::time::{Instant, sleep};
+//! Tests of blocking queries whose response a write does not change.
 
 use super::*;
 
-const SECOND: Duration = Duration::from_secs(1);
-
 /// Blocks on `path` while the first write happens after one second and the second after two. Returns the seconds until the
 /// response.
-async fn woken_after(bench: &TestServer, path: &str, writes: [(&str, &str); 2]) -> u64 {
-    let first = bench.get(path).await;
+async fn woken_after(
+    bench: &TestServer,
+    reader: &TestServer,
+    path: &str,
+    writes: [(&str, &str); 2],
+) -> u64 {
+    let first = reader.get(path).await;
     let begun = Instant::now();
     let path = format!("{path}&index={}", first.index());
-    let watch = async { (bench.get(&path).await, begun.elapsed()) };
+    let watch = async { (reader.get(&path).await, begun.elapsed()) };
     let write = async {
         for (path, body) in writes {
             sleep(SECOND).await;
@@ -40,11 +40,8 @@ async fn change_to_a_filtered_out_instance_does_not_end_a_blocking_query() {
         "/v1/catalog/services?filter=new%20in%20ServiceTags",
     ] {
         let writes = [&hidden, &shown].map(|body| ("/v1/catalog/register", body.as_str()));
-        assert_eq!(
-            woken_after(&TestServer::new(), path, writes).await,
-            2,
-            "{path}"
-        );
+        let bench = TestServer::new().await;
+        assert_eq!(woken_after(&bench, &bench, path, writes).await, 2, "{path}");
     }
 }
 
@@ -66,8 +63,9 @@ async fn change_to_another_config_entry_does_not_end_a_blocking_query() {
         "discovery-chain/web",
     ] {
         let path = format!("/v1/{path}?wait=1m");
+        let bench = TestServer::new().await;
         assert_eq!(
-            woken_after(&TestServer::new(), &path, writes).await,
+            woken_after(&bench, &bench, &path, writes).await,
             2,
             "{path}"
         );
@@ -76,26 +74,28 @@ async fn change_to_another_config_entry_does_not_end_a_blocking_query() {
 
 #[tokio::test(start_paused = true)]
 async fn change_to_a_key_hidden_by_acls_does_not_end_a_blocking_query() {
-    let bench = TestServer::with_acls();
+    let bench = TestServer::with_acls().await;
     bench.put("/v1/kv/secret/1", "").await.is(200, "true");
-    bench.grant(r#"key_prefix "" { policy = "list" } key_prefix "secret/" { policy = "deny" }"#);
+    let user = bench
+        .user(r#"key_prefix "" { policy = "list" } key_prefix "secret/" { policy = "deny" }"#)
+        .await;
     let writes = [("/v1/kv/secret/2", ""), ("/v1/kv/open", "")];
-    assert_eq!(woken_after(&bench, "/v1/kv/?keys&token=t", writes).await, 2);
+    assert_eq!(woken_after(&bench, &user, "/v1/kv/?keys", writes).await, 2);
 }
 
 #[tokio::test(start_paused = true)]
 async fn blocking_query_with_an_unchanged_response_times_out_with_the_new_index() {
-    let bench = TestServer::new();
-    let path = "/v1/health/service/web?tag=new&wait=16s";
+    let bench = TestServer::new().await;
+    let path = "/v1/health/service/web?tag=new&wait=4s";
     let index = bench.get(path).await.index();
     let begun = Instant::now();
     let write = async {
-        sleep(10 * SECOND).await;
+        sleep(2 * SECOND).await;
         let hidden = instance("1", "web", "old");
         bench.put("/v1/catalog/register", hidden).await;
     };
     let path = format!("{path}&index={index}");
     let (response, ()) = tokio::join!(bench.get(&path), write);
     assert!(response.index() > index, "{response:?}");
-    assert_eq!(begun.elapsed().as_secs(), 16);
+    assert_eq!(begun.elapsed().as_secs(), 4);
 }

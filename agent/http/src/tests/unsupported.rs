@@ -1,23 +1,23 @@
 //! Tests that disabled and unsupported features respond as they do in Consul.
 
-use super::pages::settings_with_page;
+use super::pages::with_page;
 use super::*;
-use crate::server::route::{ENDPOINTS, Route};
+use crate::endpoints;
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn acl_routes_report_that_acls_are_disabled() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let mut asked = 0;
-    for endpoint in ENDPOINTS {
-        let route = endpoint.route;
-        if !matches!(route, Route::Acl(_) | Route::Tokens(_)) {
+    for (pattern, methods) in endpoints() {
+        let others = ["/v1/agent/token/", "/v1/internal/ui/oidc-auth-methods"];
+        if !pattern.contains("/acl/") && !others.contains(&pattern) {
             continue;
         }
-        for method in endpoint.methods {
-            let path = if endpoint.pattern.ends_with('/') {
-                format!("{}x", endpoint.pattern)
+        for method in methods {
+            let path = if pattern.ends_with('/') {
+                format!("{pattern}x")
             } else {
-                endpoint.pattern.to_owned()
+                pattern.to_owned()
             };
             let got = bench.send(method, &path, "{}").await;
             got.is(401, "ACL support disabled");
@@ -28,16 +28,17 @@ async fn acl_routes_report_that_acls_are_disabled() {
     assert_eq!(asked, 40);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn without_encryption_the_keyring_reports_an_error_per_node() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let list = "4 errors occurred:\n\t* WAN error: 1/1 nodes reported failure\n\t* a.dc1: Keyring is empty (encryption not enabled)\n\t* dc1 (LAN) error: 1/1 nodes reported failure\n\t* a: Keyring is empty (encryption not enabled)\n\n";
     bench.get("/v1/operator/keyring").await.is(500, list);
     let key = r#"{"Key":"pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvDwy7Cu5s="}"#;
     let changed = list.replace("Keyring is empty", "No keyring to modify");
-    for method in ["POST", "PUT", "DELETE"] {
+    // Before a key is made primary or removed, the keys of all members are listed.
+    for (method, text) in [("POST", &changed[..]), ("PUT", list), ("DELETE", list)] {
         let got = bench.send(method, "/v1/operator/keyring", key).await;
-        got.is(500, &changed);
+        got.is(500, text);
         let got = bench.send(method, "/v1/operator/keyring", "{").await;
         got.is(400, "Request decode failed: unexpected EOF");
     }
@@ -51,9 +52,9 @@ async fn without_encryption_the_keyring_reports_an_error_per_node() {
         .is(400, "Invalid value for ?local-only");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn peerings_are_empty_and_cannot_be_created() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     bench.get("/v1/peerings").await.is(200, "[]");
     let got = bench.get("/v1/peering/b").await;
     got.is(404, "Peering not found for \"b\"");
@@ -66,18 +67,18 @@ async fn peerings_are_empty_and_cannot_be_created() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn metrics_proxy_returns_404() {
     let path = "/v1/internal/ui/metrics-proxy/api/v1/query?query=up";
-    let off = TestServer::new();
+    let off = TestServer::new().await;
     off.get(path).await.is(404, "UI is not enabled");
-    let on = TestServer::with(settings_with_page());
+    let on = with_page().await;
     on.get(path).await.is(404, "Metrics proxy is not enabled");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn health_query_for_a_peer_returns_an_empty_list() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let body = r#"{"Node":"n","Address":"10.0.0.1","Service":{"Service":"web"}}"#;
     let put = bench.put("/v1/catalog/register", body).await;
     put.is(200, "true");
@@ -89,15 +90,12 @@ async fn health_query_for_a_peer_returns_an_empty_list() {
         .is(200, "[]");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn pprof_profiles_return_404_by_default_and_501_with_enable_debug() {
-    let bench = TestServer::new();
+    let bench = TestServer::new().await;
     let text = "Invalid URL path: not a recognized HTTP API endpoint";
     bench.get("/debug/pprof/heap").await.is(404, text);
-    let bench = TestServer::with(Settings {
-        enable_debug: true,
-        ..settings()
-    });
+    let bench = TestServer::with(json!({"enable_debug": true})).await;
     let got = bench.get("/debug/pprof/heap").await;
     assert_eq!(got.status, 501);
     assert!(got.body.starts_with("this agent has no Go runtime"));
@@ -105,13 +103,13 @@ async fn pprof_profiles_return_404_by_default_and_501_with_enable_debug() {
     assert_eq!(bench.get("/debug/pprof/cmdline").await.status, 200);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn usage_counts_nodes_and_services_by_kind() {
-    let bench = TestServer::new();
+    let bench = TestServer::with_empty_catalog().await;
     for (node, service) in [
-        ("a", r#"{"ID":"web1","Service":"web"}"#),
+        ("m", r#"{"ID":"web1","Service":"web"}"#),
         (
-            "a",
+            "m",
             r#"{"ID":"web2","Service":"web","Connect":{"Native":true}}"#,
         ),
         ("b", r#"{"Service":"consul"}"#),
@@ -141,10 +139,9 @@ async fn usage_counts_nodes_and_services_by_kind() {
     bench.get("/v1/exported-services").await.is(200, "[]");
 }
 
-/// Uses a paused clock, which advances only while all tasks are waiting.
 #[tokio::test(start_paused = true)]
 async fn metrics_are_streamed_until_the_shutdown() {
-    let bench = TestServer::new();
+    let bench = TestServer::with(json!({"telemetry": {"disable_hostname": true}})).await;
     let mut stream = bench.connect();
     stream
         .write_all(b"GET /v1/agent/metrics/stream HTTP/1.1\r\nHost: x\r\n\r\n")
