@@ -1,28 +1,31 @@
-//! Encoded queries and responses, with a fake node that consists of one store.
+//! Encoded queries and responses, with real nodes in the test's process.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::{FutureExt as _, LocalBoxFuture};
 use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query as Question, ResponseCode};
 use hickory_proto::rr::{DNSClass, Name, RData, RecordType};
-use parking_lot::Mutex;
+
 use serde_json::json;
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::server::{Transport, read};
 use super::*;
 use crate::config::testing::load_text;
 use crate::metrics::{self, Metrics};
-use crate::rpc::Consistency;
+use crate::node::Node;
+use crate::rpc::ReadOptions;
 use agent_env::Env;
-use agent_rpc::traffic::{Sample, Traffic};
 use agent_state::{
-    Answer, Check, CheckStatus, Command, ConfigEntryCommand, Mesh, Node as NodeRow, PreparedQuery,
-    PreparedQueryCommand, Register, Service, ServicePort, Stamped, Store, VirtualIpCommand,
-    Weights,
+    AclCommand, AclGrants, AclPolicy, AclToken, Check, CheckStatus, Command, ConfigEntryCommand,
+    Mesh, Node as NodeRow, Outcome, PreparedQuery, PreparedQueryCommand, Register, Service,
+    ServicePort, Weights, queries,
 };
+use agent_test_cluster::{Network, ip_of, start_node, until, until_ready};
 
 mod addresses;
 mod datacenters;
@@ -33,153 +36,120 @@ mod packets;
 /// The address of clients.
 const CLIENT: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
-/// A node that answers from its own store.
-#[derive(Clone, Default)]
-struct FakeNode {
-    store: Arc<Mutex<Store>>,
-    /// The reported age of the state.
-    age: Duration,
-    reads: Arc<Mutex<Vec<Consistency>>>,
-    broken: bool,
-    /// Whether replies are marked as filtered by ACLs.
-    filtered: bool,
-    /// The token required to read instances. Only the agent may read it from a prepared query.
-    secret: Option<&'static str>,
-    /// The other datacenters, nearest first.
-    others: Vec<(String, FakeNode)>,
-    /// Whether it represents an unknown datacenter.
-    unknown: bool,
-    traffic: Option<Arc<Traffic>>,
-}
+/// The secrets of the management token and of the DNS token, if ACLs are enabled.
+const MANAGEMENT: &str = "00000000-0000-0000-0000-00000000ac11";
+const DNS_TOKEN: &str = "00000000-0000-0000-0000-000000000053";
 
-impl Api for FakeNode {
-    fn admit(
-        &self,
-        _: &Reader,
-        _: std::net::IpAddr,
-        now: tokio::time::Instant,
-    ) -> (bool, Option<Box<Sample>>) {
-        (true, self.traffic.as_ref().and_then(|all| all.sample(now)))
-    }
-
-    fn at(&self, datacenter: &str) -> Self {
-        let found = self.others.iter().find(|(name, _)| name == datacenter);
-        match found {
-            Some((_, other)) => other.clone(),
-            None => Self {
-                unknown: true,
-                ..Self::default()
-            },
-        }
-    }
-
-    async fn datacenters(&self) -> Result<Vec<String>, Error> {
-        let others = self.others.iter().map(|(name, _)| name.clone());
-        Ok(std::iter::once("dc1".to_owned()).chain(others).collect())
-    }
-
-    async fn read(
-        &self,
-        reader: Reader,
-        query: Query,
-        options: ReadOptions,
-        _: Option<CacheControl>,
-    ) -> Result<Reply, Error> {
-        self.reads.lock().push(options.consistency);
-        if self.unknown {
-            return Err(Error::NoPath);
-        }
-        if self.broken {
-            return Err(Error::NoLeader);
-        }
-        let store = self.store.lock();
-        let mut answer = store.query(&query);
-        match (&mut answer, self.secret) {
-            (Answer::PreparedQuery(Some(query)), Some(_))
-                if !matches!(reader, Reader::Agent(_)) =>
-            {
-                Arc::make_mut(query).token = agent_acl::HIDDEN_SECRET.to_owned();
-            }
-            (Answer::ServiceHealth(found), Some(secret))
-                if reader != Reader::Token(Secret(secret.to_owned())) =>
-            {
-                found.clear();
-            }
-            _ => {}
-        }
-        Ok(Reply {
-            answer,
-            index: store.index_of(&query),
-            known_leader: true,
-            last_contact: self.age,
-            filtered: self.filtered,
-        })
-    }
-
-    fn is_unchanged(&self, query: &Query, options: &ReadOptions, index: u64) -> bool {
-        let stale = options.consistency == Consistency::Stale;
-        let fresh = options.max_stale.is_none_or(|max| self.age <= max);
-        let found = self.store.lock().index_of(query);
-        !self.broken && (!stale || fresh) && found == index
-    }
-}
+/// ACL rules that allow reading the whole catalog.
+const READ_CATALOG: &str =
+    r#"service_prefix "" { policy = "read" } node_prefix "" { policy = "read" }"#;
 
 struct TestServer {
-    fake: FakeNode,
-    server: Arc<Server<FakeNode>>,
+    node: Node,
+    server: Arc<Server>,
 }
 
 impl TestServer {
-    fn new(settings: &str) -> Self {
-        Self::of(FakeNode::default(), settings)
+    /// A DNS server on the only server of a new cluster.
+    async fn new(settings: &str) -> Self {
+        Self::of(start_node(&Arc::default(), 1, json!({})).await, settings)
     }
 
-    fn of(fake: FakeNode, settings: &str) -> Self {
+    /// A DNS server on a server that belongs to no cluster, and that does not wait for a leader.
+    async fn leaderless(settings: &str) -> Self {
+        let config = json!({"bootstrap": false, "performance": {"rpc_hold_timeout": "1ms"}});
+        Self::of(start_node(&Arc::default(), 1, config).await, settings)
+    }
+
+    /// A DNS server whose ACLs deny by default, and whose DNS token has these rules.
+    async fn with_acls(dns_rules: &str) -> Self {
+        let tokens =
+            json!({"initial_management": MANAGEMENT, "agent": MANAGEMENT, "dns": DNS_TOKEN});
+        let acl = json!({"enabled": true, "default_policy": "deny", "tokens": tokens});
+        let dns = Self::of(
+            start_node(&Arc::default(), 1, json!({"acl": acl})).await,
+            "",
+        );
+        dns.create_token(DNS_TOKEN, dns_rules).await;
+        dns
+    }
+
+    /// A DNS server with its own settings and the real network, which it needs for recursors.
+    fn of(node: Node, settings: &str) -> Self {
         let text =
             format!("data_dir = \"/d\"\nbind_addr = \"127.0.0.1\"\nnode_name = \"a\"\n{settings}");
         let config = load_text("a.hcl", &text).unwrap();
         let env = Env::real();
         let metrics = Metrics::new(env.clock.clone(), metrics::Settings::default());
         let server = Server::new(
-            fake.clone(),
+            node.clone(),
             env,
             Settings::new(&config.config),
             &metrics,
             CancellationToken::new(),
         );
-        Self { fake, server }
+        Self { node, server }
     }
 
-    fn apply(&self, command: Command) {
-        let mut store = self.fake.store.lock();
-        let index = store.last_index() + 1;
-        let unix_ms = 0;
-        store.apply(index, &Stamped { unix_ms, command });
+    async fn apply(&self, command: Command) {
+        let outcome = self
+            .node
+            .with_token(MANAGEMENT)
+            .write(command)
+            .await
+            .unwrap();
+        assert!(!matches!(outcome, Outcome::Error { .. }), "{outcome:?}");
     }
 
-    fn register(&self, node: NodeRow, services: Vec<Service>, checks: Vec<Check>) {
+    /// Creates a token with a policy of its own.
+    async fn create_token(&self, secret: &str, rules: &str) {
+        let id = uuid::Uuid::from_u128(!uuid::Uuid::try_parse(secret).unwrap().as_u128());
+        let policy = Box::new(AclPolicy {
+            id,
+            name: id.to_string(),
+            rules: rules.to_owned(),
+            ..AclPolicy::default()
+        });
+        self.apply(Command::Acl(AclCommand::SetPolicy { policy, cas: 0 }))
+            .await;
+        let token = Box::new(AclToken {
+            accessor: id,
+            secret: secret.to_owned(),
+            grants: AclGrants {
+                policies: vec![id],
+                ..AclGrants::default()
+            },
+            ..AclToken::default()
+        });
+        self.apply(Command::Acl(AclCommand::set_token(token, 0)))
+            .await;
+    }
+
+    async fn register(&self, node: NodeRow, services: Vec<Service>, checks: Vec<Check>) {
         self.apply(Command::Register(Box::new(Register {
             node,
             skip_node_update: false,
             services,
             checks,
-        })));
+        })))
+        .await;
     }
 
-    fn prepare(&self, query: PreparedQuery) {
+    async fn prepare(&self, query: PreparedQuery) {
         let create = PreparedQueryCommand::Create(Box::new(query));
-        self.apply(Command::Prepared(create));
+        self.apply(Command::Prepared(create)).await;
     }
 
     /// Registers a node with one service and a check with this status.
-    fn web(&self, name: &str, address: &str, service: Service, status: CheckStatus) {
+    async fn web(&self, name: &str, address: &str, service: Service, status: CheckStatus) {
         let check = Check {
             check_id: "c".into(),
             service_id: service.id.clone(),
             status,
             ..Check::default()
         };
-        self.register(node(name, address), vec![service], vec![check]);
+        self.register(node(name, address), vec![service], vec![check])
+            .await;
     }
 
     async fn ask(&self, name: &str, kind: RecordType) -> Message {
@@ -195,7 +165,7 @@ impl TestServer {
         let bytes = self.server.respond(&question, over, client).await;
         let answer = Message::from_vec(&bytes.expect("an answer")).unwrap();
         if over == Transport::Udp {
-            self.check_cached_answer(message, &answer);
+            self.check_cached_answer(message, &answer).await;
         }
         assert_eq!(answer.metadata.id, message.metadata.id);
         assert_eq!(answer.metadata.message_type, MessageType::Response);
@@ -204,7 +174,7 @@ impl TestServer {
     }
 
     /// If the response is cached, checks that the next client gets an equivalent one.
-    fn check_cached_answer(&self, message: &Message, answer: &Message) {
+    async fn check_cached_answer(&self, message: &Message, answer: &Message) {
         let Some(cached) = self.cached(message) else {
             return;
         };
@@ -215,7 +185,7 @@ impl TestServer {
         assert_eq!(cached.edns, answer.edns);
         assert_eq!(cached.answers.len(), answer.answers.len());
         // If not all instances are shown, the selection may differ.
-        if self.instances(message) == answer.answers.len() {
+        if self.instances(message).await == answer.answers.len() {
             assert_eq!(lines(&cached.answers), lines(&answer.answers));
             assert_eq!(lines(&cached.additionals), lines(&answer.additionals));
         }
@@ -235,19 +205,48 @@ impl TestServer {
         Some(cached)
     }
 
-    fn instances(&self, message: &Message) -> usize {
+    async fn instances(&self, message: &Message) -> usize {
         let name = message.queries[0].name().to_string();
         let service = name.split('.').next().unwrap_or_default().to_owned();
-        let query = Query::ServiceHealth {
-            service,
-            tags: Vec::new(),
-            passing: false,
-        };
-        match self.fake.store.lock().query(&query) {
-            agent_state::Answer::ServiceHealth(all) => all.len(),
-            _ => 0,
+        let query = queries::service_health(service, Vec::new(), false);
+        let node = self.node.with_token(MANAGEMENT);
+        node.read(query, stale()).await.unwrap().answer.len()
+    }
+}
+
+/// A leader with the number 1, and its follower.
+struct TwoServers {
+    network: Arc<Network>,
+    leader: TestServer,
+    follower: Node,
+}
+
+impl TwoServers {
+    async fn start() -> Self {
+        let network = Arc::default();
+        let leader = TestServer::of(start_node(&network, 1, json!({})).await, "");
+        let follower = start_node(&network, 2, json!({"bootstrap": false})).await;
+        follower.join(&ip_of(1).to_string()).await.unwrap();
+        until_ready(&follower).await;
+        Self {
+            network,
+            leader,
+            follower,
         }
     }
+
+    /// The time since the follower has last heard from the leader.
+    async fn follower_age(&self) -> Duration {
+        self.follower
+            .read(queries::noop(), stale())
+            .await
+            .unwrap()
+            .last_contact
+    }
+}
+
+fn stale() -> ReadOptions {
+    ReadOptions::stale_after(0, Duration::ZERO)
 }
 
 fn node(name: &str, address: &str) -> NodeRow {
@@ -295,12 +294,12 @@ fn lines(records: &[hickory_proto::rr::Record]) -> Vec<String> {
     lines
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn node_lookup_returns_the_address_and_the_metadata_as_txt_records() {
-    let dns = TestServer::new("dns_config { node_ttl = \"10s\" }");
+    let dns = TestServer::new("dns_config { node_ttl = \"10s\" }").await;
     let mut row = node("N1", "10.0.0.1");
     row.meta = BTreeMap::from([("rack".to_owned(), "r1".to_owned())]).into();
-    dns.register(row, vec![], vec![]);
+    dns.register(row, vec![], vec![]).await;
     let got = dns.ask("n1.node.consul.", RecordType::A).await;
     assert_eq!(code(&got), ResponseCode::NoError);
     assert!(got.metadata.authoritative && got.metadata.recursion_desired);
@@ -313,15 +312,11 @@ async fn node_lookup_returns_the_address_and_the_metadata_as_txt_records() {
     assert_eq!(got.answers.len(), 2);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn cached_answer_is_counted_in_the_request_statistics_of_its_service() {
-    let traffic = Traffic::new();
-    let fake = FakeNode {
-        traffic: Some(traffic.clone()),
-        ..FakeNode::default()
-    };
-    let dns = TestServer::of(fake, "");
-    dns.web("n1", "10.0.0.1", service("", 80, &[]), CheckStatus::Passing);
+    let dns = TestServer::new("").await;
+    dns.web("n1", "10.0.0.1", service("", 80, &[]), CheckStatus::Passing)
+        .await;
     let query = question("web.service.consul.", RecordType::A);
     let packet = query.to_vec().unwrap();
     dns.server
@@ -329,14 +324,14 @@ async fn cached_answer_is_counted_in_the_request_statistics_of_its_service() {
         .await
         .unwrap();
     dns.cached(&query).unwrap();
-    let rows = traffic.report(tokio::time::Instant::now()).services;
+    let rows = dns.node.traffic(false).await.unwrap().services;
     assert_eq!((&*rows[0].name, rows[0].counts.requests), ("web", 2));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn missing_name_returns_nxdomain_and_missing_record_type_returns_noerror() {
-    let dns = TestServer::new("");
-    dns.register(node("n1", "10.0.0.1"), vec![], vec![]);
+    let dns = TestServer::new("").await;
+    dns.register(node("n1", "10.0.0.1"), vec![], vec![]).await;
     for name in ["n2.node.consul.", "web.service.consul.", "zz.consul."] {
         let got = dns.ask(name, RecordType::A).await;
         assert_eq!(code(&got), ResponseCode::NXDomain, "{name}");
@@ -349,20 +344,21 @@ async fn missing_name_returns_nxdomain_and_missing_record_type_returns_noerror()
     assert_eq!(got.authorities[0].record_type(), RecordType::SOA);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn only_healthy_instances_are_returned() {
-    let dns = TestServer::new("");
-    let add = |n: u16, status| {
+    let dns = TestServer::new("").await;
+    let add = async |n: u16, status| {
         dns.web(
             &format!("n{n}"),
             &format!("10.0.0.{n}"),
             service("", 80, &["v1"]),
             status,
-        );
+        )
+        .await;
     };
-    add(1, CheckStatus::Passing);
-    add(2, CheckStatus::Warning);
-    add(3, CheckStatus::Critical);
+    add(1, CheckStatus::Passing).await;
+    add(2, CheckStatus::Warning).await;
+    add(3, CheckStatus::Critical).await;
     let found = lines(&dns.ask("web.service.consul.", RecordType::A).await.answers);
     let wanted = ["1", "2"].map(|n| format!("web.service.consul. 0 A 10.0.0.{n}"));
     assert_eq!(found, wanted);
@@ -371,28 +367,31 @@ async fn only_healthy_instances_are_returned() {
     }
     let none = dns.ask("v2.web.service.consul.", RecordType::A).await;
     assert_eq!(code(&none), ResponseCode::NXDomain);
-    let strict = TestServer::of(dns.fake.clone(), "dns_config { only_passing = true }");
+    let strict = TestServer::of(dns.node.clone(), "dns_config { only_passing = true }");
     let found = strict.ask("web.service.consul.", RecordType::A).await;
     assert_eq!(found.answers.len(), 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn srv_records_have_weights_and_targets_with_addresses() {
-    let dns = TestServer::new("dns_config { service_ttl { \"web\" = \"5s\" } }");
+    let dns = TestServer::new("dns_config { service_ttl { \"web\" = \"5s\" } }").await;
     let passing = CheckStatus::Passing;
-    dns.web("n1", "10.0.0.1", service("", 80, &[]), passing);
+    dns.web("n1", "10.0.0.1", service("", 80, &[]), passing)
+        .await;
     dns.web(
         "n2",
         "10.0.0.2",
         service("10.9.9.9", 81, &[]),
         CheckStatus::Warning,
-    );
+    )
+    .await;
     dns.web(
         "n3",
         "10.0.0.3",
         service("web.example.com", 82, &[]),
         passing,
-    );
+    )
+    .await;
     let mut ask = question("_web._tcp.service.consul.", RecordType::SRV);
     ask.set_edns(Edns::new());
     let got = dns.send(&ask, Transport::Udp).await;
@@ -425,11 +424,12 @@ async fn srv_records_have_weights_and_targets_with_addresses() {
 }
 
 /// Resolvers do not follow an alias that is the target of an SRV record.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn srv_target_is_the_host_name_if_the_node_has_no_ip_address() {
-    let dns = TestServer::new("");
+    let dns = TestServer::new("").await;
     let passing = CheckStatus::Passing;
-    dns.web("n1", "host.example.com", service("", 80, &[]), passing);
+    dns.web("n1", "host.example.com", service("", 80, &[]), passing)
+        .await;
     let got = dns.ask("web.service.consul.", RecordType::SRV).await;
     assert_eq!(
         lines(&got.answers),
@@ -438,16 +438,17 @@ async fn srv_target_is_the_host_name_if_the_node_has_no_ip_address() {
     assert!(got.additionals.is_empty());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn answers_are_shuffled_and_limited() {
-    let dns = TestServer::new("");
+    let dns = TestServer::new("").await;
     for n in 1..=20 {
         dns.web(
             &format!("n{n}"),
             &format!("10.0.0.{n}"),
             service("", 80, &[]),
             CheckStatus::Passing,
-        );
+        )
+        .await;
     }
     let mut seen = std::collections::BTreeSet::new();
     // The chance that one of 20 never appears among 3 in 200 tries is below 10^-12.
@@ -468,7 +469,7 @@ async fn answers_are_shuffled_and_limited() {
     let got = dns.send(&ask, Transport::Udp).await;
     assert_eq!((got.answers.len(), got.edns.is_some()), (20, true));
     let truncating = TestServer::of(
-        dns.fake.clone(),
+        dns.node.clone(),
         "dns_config { enable_truncate = true, a_record_limit = 5 }",
     );
     let got = truncating.ask("web.service.consul.", RecordType::A).await;
@@ -477,41 +478,42 @@ async fn answers_are_shuffled_and_limited() {
     assert_eq!((got.answers.len(), got.metadata.truncation), (5, false));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn cached_answer_is_used_until_the_state_changes() {
-    let dns = TestServer::new("");
-    let add = |n: u16, status| {
+    let dns = TestServer::new("").await;
+    let add = async |n: u16, status| {
         let address = format!("10.0.0.{n}");
-        dns.web(&format!("n{n}"), &address, service("", 80, &[]), status);
+        dns.web(&format!("n{n}"), &address, service("", 80, &[]), status)
+            .await;
     };
-    add(1, CheckStatus::Passing);
+    add(1, CheckStatus::Passing).await;
     let ask = question("web.service.consul.", RecordType::A);
     let wanted = |n: u16| format!("web.service.consul. 0 A 10.0.0.{n}");
     assert!(dns.cached(&ask).is_none(), "not queried yet");
     dns.send(&ask, Transport::Udp).await;
-    let reads = || dns.fake.reads.lock().len();
-    let before = reads();
+
     let cached = dns.cached(&ask).expect("nothing has changed");
-    assert_eq!((lines(&cached.answers), reads()), (vec![wanted(1)], before));
+    assert_eq!(lines(&cached.answers), [wanted(1)]);
     // A change to another service keeps the entry valid, and another question does not match it.
     let mut other = service("", 81, &[]);
     other.service = "other".into();
-    dns.register(node("n9", "10.0.0.9"), vec![other], vec![]);
+    dns.register(node("n9", "10.0.0.9"), vec![other], vec![])
+        .await;
     assert!(dns.cached(&ask).is_some());
     let aaaa = question("web.service.consul.", RecordType::AAAA);
     assert!(dns.cached(&aaaa).is_none());
     // These changes invalidate the entry: a second instance, a check turning critical, and a new node address.
-    type Change<'a> = &'a dyn Fn();
-    let changes: [(Change<'_>, &[u16]); 3] = [
-        (&|| add(2, CheckStatus::Passing), &[1, 2]),
-        (&|| add(1, CheckStatus::Critical), &[2]),
+    let changes: [(LocalBoxFuture<'_, ()>, &[u16]); 3] = [
+        (add(2, CheckStatus::Passing).boxed_local(), &[1, 2]),
+        (add(1, CheckStatus::Critical).boxed_local(), &[2]),
         (
-            &|| dns.register(node("n2", "10.0.0.7"), vec![], vec![]),
+            dns.register(node("n2", "10.0.0.7"), vec![], vec![])
+                .boxed_local(),
             &[7],
         ),
     ];
     for (change, left) in changes {
-        change();
+        change.await;
         assert!(dns.cached(&ask).is_none(), "{left:?}");
         let got = dns.send(&ask, Transport::Udp).await;
         let wanted: Vec<_> = left.iter().map(|n| wanted(*n)).collect();
@@ -521,12 +523,13 @@ async fn cached_answer_is_used_until_the_state_changes() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn srv_answer_is_cached_unless_a_target_is_a_host_name() {
-    let dns = TestServer::new("");
+    let dns = TestServer::new("").await;
     let passing = CheckStatus::Passing;
     let ask = question("web.service.consul.", RecordType::SRV);
-    dns.web("n1", "10.0.0.1", service("", 80, &[]), passing);
+    dns.web("n1", "10.0.0.1", service("", 80, &[]), passing)
+        .await;
     dns.send(&ask, Transport::Udp).await;
     let cached = dns.cached(&ask).expect("nothing has changed");
     assert_eq!(
@@ -534,35 +537,61 @@ async fn srv_answer_is_cached_unless_a_target_is_a_host_name() {
         ["n1.node.dc1.consul. 0 A 10.0.0.1"]
     );
 
-    dns.register(node("host", "10.0.0.9"), vec![], vec![]);
-    dns.web("n2", "host.node.consul", service("", 80, &[]), passing);
+    dns.register(node("host", "10.0.0.9"), vec![], vec![]).await;
+    dns.web("n2", "host.node.consul", service("", 80, &[]), passing)
+        .await;
     let resolved = dns.send(&ask, Transport::Udp).await;
     assert_eq!(resolved.additionals.len(), 2);
     assert!(dns.cached(&ask).is_none());
 }
 
-#[tokio::test]
-async fn cache_is_bypassed_if_max_stale_is_exceeded_or_the_query_has_edns_options() {
-    for (settings, age, wanted) in [
-        ("", 10, true),
-        ("dns_config { max_stale = \"5s\" }", 4, true),
-        ("dns_config { max_stale = \"5s\" }", 10, false),
-        ("dns_config { allow_stale = false }", 10, true),
-        ("dns_config { a_record_limit = 1 }", 0, false),
+#[tokio::test(start_paused = true)]
+async fn cached_answer_is_used_only_within_max_stale() {
+    let servers = TwoServers::start().await;
+    servers
+        .leader
+        .web("n1", "10.0.0.1", service("", 80, &[]), CheckStatus::Passing)
+        .await;
+    let unlimited = TestServer::of(servers.follower.clone(), "");
+    let limited = TestServer::of(
+        servers.follower.clone(),
+        "dns_config { max_stale = \"5s\" }",
+    );
+    let ask = question("web.service.consul.", RecordType::A);
+    for dns in [&unlimited, &limited] {
+        until("the answer is cached", async || {
+            dns.send(&ask, Transport::Udp).await;
+            dns.cached(&ask).is_some()
+        })
+        .await;
+    }
+
+    servers.network.set_delay(ip_of(1), Duration::from_hours(1));
+    for (age, is_within_limit) in [(4, true), (10, false)] {
+        sleep(Duration::from_secs(age) - servers.follower_age().await).await;
+        assert!(unlimited.cached(&ask).is_some(), "{age}");
+        assert_eq!(limited.cached(&ask).is_some(), is_within_limit, "{age}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn cache_is_bypassed_with_a_record_limit_or_edns_options() {
+    for (settings, wanted) in [
+        ("", true),
+        ("dns_config { max_stale = \"5s\" }", true),
+        ("dns_config { allow_stale = false }", true),
+        ("dns_config { a_record_limit = 1 }", false),
     ] {
-        let fake = FakeNode {
-            age: Duration::from_secs(age),
-            ..FakeNode::default()
-        };
-        let dns = TestServer::of(fake, settings);
-        dns.web("n1", "10.0.0.1", service("", 80, &[]), CheckStatus::Passing);
+        let dns = TestServer::new(settings).await;
+        dns.web("n1", "10.0.0.1", service("", 80, &[]), CheckStatus::Passing)
+            .await;
         let mut ask = question("web.service.consul.", RecordType::A);
         dns.send(&ask, Transport::Udp).await;
-        assert_eq!(dns.cached(&ask).is_some(), wanted, "{settings} {age}");
+        assert_eq!(dns.cached(&ask).is_some(), wanted, "{settings}");
         let mut edns = Edns::new();
         ask.set_edns(edns.clone());
         dns.send(&ask, Transport::Udp).await;
-        assert_eq!(dns.cached(&ask).is_some(), wanted, "{settings} {age}");
+        assert_eq!(dns.cached(&ask).is_some(), wanted, "{settings}");
         let option = hickory_proto::rr::rdata::opt::EdnsOption::Unknown(10, vec![1; 8]);
         edns.options_mut().insert(option);
         ask.set_edns(edns);
@@ -574,17 +603,17 @@ async fn cache_is_bypassed_if_max_stale_is_exceeded_or_the_query_has_edns_option
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn acl_filtered_answer_is_not_cached() {
-    for (filtered, wanted) in [(false, true), (true, false)] {
-        let fake = FakeNode {
-            filtered,
-            ..FakeNode::default()
-        };
-        let dns = TestServer::of(fake, "");
-        dns.web("n1", "10.0.0.1", service("", 80, &[]), CheckStatus::Passing);
+    let only_n1 = r#"service_prefix "" { policy = "read" } node "n1" { policy = "read" }"#;
+    for (rules, visible, wanted) in [(READ_CATALOG, 2, true), (only_n1, 1, false)] {
+        let dns = TestServer::with_acls(rules).await;
+        for (name, address) in [("n1", "10.0.0.1"), ("n2", "10.0.0.2")] {
+            dns.web(name, address, service("", 80, &[]), CheckStatus::Passing)
+                .await;
+        }
         let ask = question("web.service.consul.", RecordType::A);
-        dns.send(&ask, Transport::Udp).await;
+        assert_eq!(dns.send(&ask, Transport::Udp).await.answers.len(), visible);
         assert_eq!(dns.cached(&ask).is_some(), wanted);
     }
 }

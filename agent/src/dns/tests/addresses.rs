@@ -11,9 +11,9 @@ async fn data(dns: &TestServer, name: &str, kind: RecordType) -> Vec<String> {
         .collect()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_and_aaaa_lookups_return_the_address_of_the_requested_family() {
-    let dns = TestServer::new("");
+    let dns = TestServer::new("").await;
     let id = uuid::Uuid::from_u128(7);
     let row = NodeRow {
         id: Some(id),
@@ -38,7 +38,7 @@ async fn a_and_aaaa_lookups_return_the_address_of_the_requested_family() {
         (service("10.0.0.2", 80, &[]), "10.0.0.2", ""),
         (dual, "10.0.0.3", "fd00::3"),
     ] {
-        dns.register(row.clone(), vec![instance], vec![]);
+        dns.register(row.clone(), vec![instance], vec![]).await;
         assert_eq!(data(&dns, "web.service", RecordType::A).await, [v4]);
         assert_eq!(
             data(&dns, "web.service", RecordType::AAAA).await.concat(),
@@ -50,9 +50,9 @@ async fn a_and_aaaa_lookups_return_the_address_of_the_requested_family() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn udp_label_of_an_srv_lookup_is_a_tag_filter_if_an_instance_has_the_tag_udp() {
-    let dns = TestServer::new("");
+    let dns = TestServer::new("").await;
     for (node, port, tag, status, wanted) in [
         (
             "a",
@@ -70,7 +70,8 @@ async fn udp_label_of_an_srv_lookup_is_a_tag_filter_if_an_instance_has_the_tag_u
         ),
         ("b", 514, "udp", CheckStatus::Critical, ""),
     ] {
-        dns.web(node, "10.0.0.1", service("", port, &[tag]), status);
+        dns.web(node, "10.0.0.1", service("", port, &[tag]), status)
+            .await;
         assert_eq!(
             data(&dns, "_web._udp.service", RecordType::SRV)
                 .await
@@ -80,31 +81,34 @@ async fn udp_label_of_an_srv_lookup_is_a_tag_filter_if_an_instance_has_the_tag_u
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn lookups_succeed_for_overlong_node_names_and_non_canonical_addresses() {
     let dns = TestServer::new(
         "alt_domain = \"alt.consul\"\ndns_config { service_ttl { \"web\" = \"5s\" } }",
-    );
+    )
+    .await;
     dns.web(
         &"n".repeat(64),
         "10.0.0.1",
         service("", 80, &[]),
         CheckStatus::Passing,
-    );
+    )
+    .await;
     assert_eq!(
         data(&dns, "web.service.alt", RecordType::SRV).await,
         ["1 7 80 0a000001.addr.dc1.alt.consul."]
     );
-    let hiding = TestServer::of(dns.fake.clone(), "alt_domain = \"service.consul\"");
+    let hiding = TestServer::of(dns.node.clone(), "alt_domain = \"service.consul\"");
     assert_eq!(
         data(&hiding, "web.service", RecordType::A).await,
         ["10.0.0.1"]
     );
 
-    dns.register(node("mapped", "::ffff:10.0.0.2"), vec![], vec![]);
+    dns.register(node("mapped", "::ffff:10.0.0.2"), vec![], vec![])
+        .await;
     assert_eq!(data(&dns, "mapped.node", RecordType::A).await, ["10.0.0.2"]);
 
-    dns.register(node("long", "0:0::A"), vec![], vec![]);
+    dns.register(node("long", "0:0::A"), vec![], vec![]).await;
     let reverse = format!("a.{}ip6.arpa.", "0.".repeat(31));
     assert_eq!(dns.ask(&reverse, RecordType::PTR).await.answers.len(), 1);
 
@@ -115,7 +119,8 @@ async fn lookups_succeed_for_overlong_node_names_and_non_canonical_addresses() {
             ..Default::default()
         },
         ..Default::default()
-    });
+    })
+    .await;
     assert_eq!(
         dns.ask("q.query.consul.", RecordType::A).await.answers[0].ttl,
         5

@@ -17,28 +17,28 @@ fn mesh_service(kind: &str, id: &str, port: u16, destination: &str) -> Service {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn mesh_lookups_return_the_address_of_the_sidecar_or_gateway_or_the_virtual_ip() {
-    let dns = TestServer::new("");
-    dns.apply(Command::Virtual(VirtualIpCommand::Begin));
+    let dns = TestServer::new("").await;
+
     let sidecar = mesh_service("connect-proxy", "web-proxy", 20000, "web");
-    dns.web("n", "10.0.0.1", sidecar, CheckStatus::Passing);
+    dns.web("n", "10.0.0.1", sidecar, CheckStatus::Passing)
+        .await;
     let gateway = mesh_service("ingress-gateway", "in", 8080, "");
-    dns.web("g", "10.0.0.2", gateway, CheckStatus::Passing);
+    dns.web("g", "10.0.0.2", gateway, CheckStatus::Passing)
+        .await;
     let sick = mesh_service("ingress-gateway", "in", 8081, "");
-    dns.web("s", "10.0.0.3", sick, CheckStatus::Critical);
+    dns.web("s", "10.0.0.3", sick, CheckStatus::Critical).await;
     let edge = mesh_service("api-gateway", "edge", 8443, "");
-    dns.web("e", "10.0.0.4", edge, CheckStatus::Passing);
+    dns.web("e", "10.0.0.4", edge, CheckStatus::Passing).await;
     for entry in [
         json!({"Kind": "ingress-gateway", "Name": "in", "Listeners": [{"Port": 8080, "Services": [{"Name": "web"}]}]}),
         json!({"Kind": "api-gateway", "Name": "edge", "Listeners": [{"Name": "l", "Port": 80, "Protocol": "tcp"}]}),
         json!({"Kind": "tcp-route", "Name": "r", "Parents": [{"Name": "edge"}], "Services": [{"Name": "web"}]}),
     ] {
         let entry = Box::new(agent_state::entries::read(entry).unwrap());
-        dns.apply(Command::CheckedEntry(ConfigEntryCommand::Set {
-            entry,
-            cas: None,
-        }));
+        dns.apply(Command::Entry(ConfigEntryCommand::Set { entry, cas: None }))
+            .await;
     }
 
     let addresses = async |name: &str| {

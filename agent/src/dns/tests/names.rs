@@ -6,21 +6,15 @@ use super::*;
 use agent_state::NodeCoordinate;
 use agent_types::coordinate::Coordinate;
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn domain_has_soa_and_ns_records() {
-    let dns = TestServer::new("");
-    let consul = Service {
-        id: "consul".into(),
-        service: "consul".into(),
-        port: 8300,
-        ..Service::default()
-    };
-    dns.register(node("s1", "10.0.0.1"), vec![consul], vec![]);
+    let dns = TestServer::new("").await;
+
     let got = dns.ask("consul.", RecordType::NS).await;
-    assert_eq!(lines(&got.answers), ["consul. 0 NS s1.node.dc1.consul."]);
+    assert_eq!(lines(&got.answers), ["consul. 0 NS a.node.dc1.consul."]);
     assert_eq!(
         lines(&got.additionals),
-        ["s1.node.dc1.consul. 0 A 10.0.0.1"]
+        ["a.node.dc1.consul. 0 A 127.0.0.1"]
     );
     let got = dns.ask("consul.", RecordType::SOA).await;
     let RData::SOA(soa) = &got.answers[0].data else {
@@ -37,10 +31,13 @@ async fn domain_has_soa_and_ns_records() {
     assert_eq!(code(&got), ResponseCode::NotImp);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn answer_has_either_addresses_or_one_cname() {
-    let dns = TestServer::new("");
-    let add = |node, address| dns.web(node, address, service("", 80, &[]), CheckStatus::Passing);
+    let dns = TestServer::new("").await;
+    let add = async |node, address| {
+        dns.web(node, address, service("", 80, &[]), CheckStatus::Passing)
+            .await
+    };
     let kinds = async |kind| {
         let answers = dns.ask("web.service.consul.", kind).await.answers;
         answers
@@ -48,26 +45,28 @@ async fn answer_has_either_addresses_or_one_cname() {
             .map(|record| record.record_type())
             .collect::<Vec<_>>()
     };
-    add("n1", "a.example.com");
-    add("n2", "b.example.com");
+    add("n1", "a.example.com").await;
+    add("n2", "b.example.com").await;
     assert_eq!(kinds(RecordType::A).await, [RecordType::CNAME]);
-    add("n3", "10.0.0.3");
+    add("n3", "10.0.0.3").await;
     assert_eq!(kinds(RecordType::A).await, [RecordType::A]);
     assert_eq!(kinds(RecordType::ANY).await, [RecordType::A]);
     assert_eq!(kinds(RecordType::SRV).await.len(), 3);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn reverse_lookup_finds_nodes_and_services() {
-    let dns = TestServer::new("");
+    let dns = TestServer::new("").await;
     dns.web(
         "n1",
         "127.0.0.9",
         service("127.0.0.8", 80, &[]),
         CheckStatus::Critical,
-    );
+    )
+    .await;
     let at_node_address = service("127.0.0.9", 81, &[]);
-    dns.web("n1", "127.0.0.9", at_node_address, CheckStatus::Critical);
+    dns.web("n1", "127.0.0.9", at_node_address, CheckStatus::Critical)
+        .await;
     let ptr = |name: &'static str| dns.ask(name, RecordType::PTR);
     let got = ptr("9.0.0.127.in-addr.arpa.").await;
     assert_eq!(
@@ -83,9 +82,9 @@ async fn reverse_lookup_finds_nodes_and_services() {
     assert_eq!(code(&got), ResponseCode::Refused);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn named_port_lookup_returns_only_instances_with_that_port() {
-    let dns = TestServer::new("");
+    let dns = TestServer::new("").await;
     let port = |name: &str, port, default| ServicePort {
         name: name.to_owned(),
         port,
@@ -93,8 +92,9 @@ async fn named_port_lookup_returns_only_instances_with_that_port() {
     };
     let ports = [port("http", 8080, true), port("Metrics", 9090, false)];
     let both = service("", 0, &[]).with_ports(&ports);
-    dns.web("n1", "10.0.0.1", both, CheckStatus::Passing);
-    dns.web("n2", "10.0.0.2", service("", 80, &[]), CheckStatus::Passing);
+    dns.web("n1", "10.0.0.1", both, CheckStatus::Passing).await;
+    dns.web("n2", "10.0.0.2", service("", 80, &[]), CheckStatus::Passing)
+        .await;
     let srv = |name: &'static str| dns.ask(name, RecordType::SRV);
     for (name, port) in [
         ("http.port.web.service.consul.", 8080),
@@ -119,10 +119,11 @@ async fn named_port_lookup_returns_only_instances_with_that_port() {
     assert_eq!(code(&none), ResponseCode::NXDomain);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn answer_for_the_alternative_domain_uses_names_in_that_domain() {
-    let dns = TestServer::new("domain = \"corp\"\nalt_domain = \"b.example\"");
-    dns.web("n1", "10.0.0.1", service("", 80, &[]), CheckStatus::Passing);
+    let dns = TestServer::new("domain = \"corp\"\nalt_domain = \"b.example\"").await;
+    dns.web("n1", "10.0.0.1", service("", 80, &[]), CheckStatus::Passing)
+        .await;
     for domain in ["corp.", "b.example."] {
         let name = format!("web.service.{domain}");
         let got = dns.ask(&name, RecordType::SRV).await;
@@ -135,42 +136,56 @@ async fn answer_for_the_alternative_domain_uses_names_in_that_domain() {
     assert_eq!(code(&got), ResponseCode::Refused);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn stale_read_older_than_max_stale_is_repeated_on_the_leader() {
-    let old = FakeNode {
-        age: Duration::from_secs(10),
-        ..FakeNode::default()
-    };
-    for (settings, wanted) in [
-        ("", &[Consistency::Stale][..]),
+    let servers = TwoServers::start().await;
+    // The follower learns only after this delay that a write is committed.
+    servers
+        .network
+        .set_delay(ip_of(1), Duration::from_millis(100));
+    for (name, settings, wanted) in [
+        ("n1", "", ResponseCode::NXDomain),
         (
+            "n2",
             "dns_config { max_stale = \"5s\" }",
-            &[Consistency::Stale, Consistency::Default],
+            ResponseCode::NXDomain,
         ),
         (
+            "n3",
+            "dns_config { max_stale = \"1ms\" }",
+            ResponseCode::NoError,
+        ),
+        (
+            "n4",
             "dns_config { allow_stale = false }",
-            &[Consistency::Default],
+            ResponseCode::NoError,
         ),
     ] {
-        let dns = TestServer::of(old.clone(), settings);
-        dns.ask("n1.node.consul.", RecordType::A).await;
-        let reads = std::mem::take(&mut *dns.fake.reads.lock());
-        assert_eq!(reads, wanted, "{settings}");
-    }
-    let broken = FakeNode {
-        broken: true,
-        ..FakeNode::default()
-    };
-    let got = TestServer::of(broken, "")
-        .ask("n1.node.consul.", RecordType::A)
+        let dns = TestServer::of(servers.follower.clone(), settings);
+        servers
+            .leader
+            .register(node(name, "10.0.0.1"), vec![], vec![])
+            .await;
+        until("the follower's state is older than 1 ms", async || {
+            servers.follower_age().await > Duration::from_millis(1)
+        })
         .await;
+        let got = dns
+            .ask(&format!("{name}.node.consul."), RecordType::A)
+            .await;
+        assert_eq!(code(&got), wanted, "{settings}");
+    }
+
+    let leaderless = TestServer::leaderless("").await;
+    let got = leaderless.ask("n1.node.consul.", RecordType::A).await;
     assert_eq!(code(&got), ResponseCode::ServFail);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn prepared_queries_are_resolved_by_name() {
-    let dns = TestServer::new("");
-    dns.web("n1", "10.0.0.1", service("", 80, &[]), CheckStatus::Passing);
+    let dns = TestServer::new("").await;
+    dns.web("n1", "10.0.0.1", service("", 80, &[]), CheckStatus::Passing)
+        .await;
     dns.prepare(PreparedQuery {
         id: uuid::Uuid::from_u128(1),
         name: "to-".into(),
@@ -184,7 +199,8 @@ async fn prepared_queries_are_resolved_by_name() {
         },
         dns: agent_state::QueryDns { ttl: "7s".into() },
         ..Default::default()
-    });
+    })
+    .await;
     let got = dns.ask("to-web.query.consul.", RecordType::A).await;
     assert_eq!(lines(&got.answers), ["to-web.query.consul. 7 A 10.0.0.1"]);
     let name = "_to-web._tcp.query.consul.";
@@ -199,14 +215,15 @@ async fn prepared_queries_are_resolved_by_name() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn prepared_query_is_sorted_by_distance_from_the_client() {
-    let dns = TestServer::new("");
+    let dns = TestServer::new("").await;
     let mut places = Vec::new();
     for (n, x) in [(1, 0.0), (2, 0.3), (3, 0.1)] {
         let node = format!("n{n}");
         let address = format!("10.0.0.{n}");
-        dns.web(&node, &address, service("", 80, &[]), CheckStatus::Passing);
+        dns.web(&node, &address, service("", 80, &[]), CheckStatus::Passing)
+            .await;
         let vec = std::array::from_fn(|axis| if axis == 0 { x } else { 0.0 });
         let place = Coordinate {
             vec,
@@ -214,7 +231,7 @@ async fn prepared_query_is_sorted_by_distance_from_the_client() {
         };
         places.push(NodeCoordinate { node, place });
     }
-    dns.apply(Command::SetCoordinates(places));
+    dns.apply(Command::SetCoordinates(places)).await;
     dns.prepare(PreparedQuery {
         id: uuid::Uuid::from_u128(1),
         name: "near".into(),
@@ -224,7 +241,8 @@ async fn prepared_query_is_sorted_by_distance_from_the_client() {
             ..Default::default()
         },
         ..Default::default()
-    });
+    })
+    .await;
     let addresses = |answer: &Message| {
         let data = answer.answers.iter().map(|record| record.data.to_string());
         data.collect::<Vec<_>>()
@@ -256,15 +274,14 @@ async fn prepared_query_is_sorted_by_distance_from_the_client() {
     assert_eq!(scope(&got), Some(subnet(0)));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn prepared_query_runs_with_its_own_token() {
-    let fake = FakeNode {
-        secret: Some("t"),
-        ..FakeNode::default()
-    };
-    let dns = TestServer::of(fake, "");
-    dns.web("n1", "10.0.0.1", service("", 80, &[]), CheckStatus::Passing);
-    for (id, name, token) in [(1, "own", "t"), (2, "none", "")] {
+    let dns = TestServer::with_acls("").await;
+    let secret = "00000000-0000-0000-0000-000000000071";
+    dns.create_token(secret, READ_CATALOG).await;
+    dns.web("n1", "10.0.0.1", service("", 80, &[]), CheckStatus::Passing)
+        .await;
+    for (id, name, token) in [(1, "own", secret), (2, "none", "")] {
         dns.prepare(PreparedQuery {
             id: uuid::Uuid::from_u128(id),
             name: name.into(),
@@ -274,7 +291,8 @@ async fn prepared_query_runs_with_its_own_token() {
                 ..Default::default()
             },
             ..Default::default()
-        });
+        })
+        .await;
     }
     let own = dns.ask("own.query.consul.", RecordType::A).await;
     assert_eq!(lines(&own.answers), ["own.query.consul. 0 A 10.0.0.1"]);
@@ -284,9 +302,9 @@ async fn prepared_query_runs_with_its_own_token() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn host_names_in_the_consul_domain_are_resolved_to_addresses() {
-    let dns = TestServer::new("");
+    let dns = TestServer::new("").await;
     let passing = CheckStatus::Passing;
     let alias = |name: &str, target: &str| Service {
         id: name.into(),
@@ -298,19 +316,22 @@ async fn host_names_in_the_consul_domain_are_resolved_to_addresses() {
         "10.0.0.1",
         alias("web", "api.service.consul"),
         passing,
-    );
+    )
+    .await;
     dns.web(
         "n2",
         "10.0.0.2",
         alias("api", "N3.node.dc1.consul."),
         passing,
-    );
+    )
+    .await;
     dns.web(
         "n3",
         "10.0.0.3",
         alias("loop", "loop.service.consul"),
         passing,
-    );
+    )
+    .await;
     let got = dns.ask("web.service.consul.", RecordType::A).await;
     let addresses = [
         "N3.node.dc1.consul. 0 A 10.0.0.3",
@@ -334,12 +355,13 @@ async fn host_names_in_the_consul_domain_are_resolved_to_addresses() {
 
 #[tokio::test(start_paused = true)]
 async fn every_host_of_an_srv_answer_has_its_address() {
-    let dns = TestServer::new("");
+    let dns = TestServer::new("").await;
     for number in 0..20 {
         let name = format!("n{number}");
         let address = format!("10.0.1.{number}");
         let instance = service(&format!("{name}.node.consul"), 80, &[]);
-        dns.web(&name, &address, instance, CheckStatus::Passing);
+        dns.web(&name, &address, instance, CheckStatus::Passing)
+            .await;
     }
     let query = question("web.service.consul.", RecordType::SRV);
     for (over, count) in [(Transport::Tcp, 20), (Transport::Udp, 3)] {

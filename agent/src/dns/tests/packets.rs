@@ -5,9 +5,9 @@ use std::net::SocketAddr;
 use super::*;
 use agent_env::{Net as _, RealNet};
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn invalid_query_gets_an_error_or_no_response() {
-    let dns = TestServer::new("");
+    let dns = TestServer::new("").await;
     let good = question("n1.node.consul.", RecordType::A).to_vec().unwrap();
     let respond = |bytes: Vec<u8>| {
         let server = dns.server.clone();
@@ -55,15 +55,12 @@ async fn invalid_query_gets_an_error_or_no_response() {
 fn fuzzed_packets_get_a_valid_response_or_none() {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
+        .start_paused(true)
         .build()
         .unwrap();
-    let dns = TestServer::new("");
-    dns.web(
-        "n1",
-        "10.0.0.1",
-        service("10.9.9.9", 80, &["v1"]),
-        CheckStatus::Passing,
-    );
+    let dns = runtime.block_on(TestServer::new(""));
+    let instance = service("10.9.9.9", 80, &["v1"]);
+    runtime.block_on(dns.web("n1", "10.0.0.1", instance, CheckStatus::Passing));
     let mut edns = question("v1.web.service.dc1.consul.", RecordType::ANY);
     edns.set_edns(Edns::new());
     let seeds = [
@@ -85,6 +82,15 @@ fn fuzzed_packets_get_a_valid_response_or_none() {
         let answer = Message::from_vec(&answer).expect("a valid response");
         format!("{} with {}", code(&answer), answer.answers.len().min(1))
     });
+}
+
+/// Starts a node, and then lets the clock run in real time. A paused clock would jump to each timeout while a recursor's real
+/// socket is awaited.
+async fn node_in_real_time(start: impl Future<Output = TestServer>) -> Node {
+    tokio::time::pause();
+    let node = start.await.node;
+    tokio::time::resume();
+    node
 }
 
 /// Starts a DNS server that sends the same answer or error to every query.
@@ -134,9 +140,13 @@ fn answer(question: &[u8], code: ResponseCode) -> Vec<u8> {
 
 #[tokio::test]
 async fn external_names_are_forwarded_to_recursors() {
+    let agent = node_in_real_time(TestServer::new("")).await;
     let broken = recursor(ResponseCode::ServFail).await;
     let good = recursor(ResponseCode::NoError).await;
-    let dns = TestServer::new(&format!("recursors = [\"{broken}\", \"{good}\"]"));
+    let dns = TestServer::of(
+        agent.clone(),
+        &format!("recursors = [\"{broken}\", \"{good}\"]"),
+    );
     for over in [Transport::Udp, Transport::Tcp] {
         let got = dns
             .send(&question("example.com.", RecordType::A), over)
@@ -151,7 +161,8 @@ async fn external_names_are_forwarded_to_recursors() {
         "10.0.0.1",
         service("web.example.com", 80, &[]),
         CheckStatus::Passing,
-    );
+    )
+    .await;
     let got = dns.ask("web.service.consul.", RecordType::A).await;
     assert_eq!(
         lines(&got.answers),
@@ -160,23 +171,27 @@ async fn external_names_are_forwarded_to_recursors() {
             "web.service.consul. 0 CNAME web.example.com."
         ]
     );
-    let alone = TestServer::new(&format!("recursors = [\"{broken}\"]"));
+    let alone = TestServer::of(agent.clone(), &format!("recursors = [\"{broken}\"]"));
     let got = alone.ask("example.com.", RecordType::A).await;
     assert_eq!(code(&got), ResponseCode::ServFail);
 }
 
 #[tokio::test]
 async fn cname_is_resolved_although_a_recursor_is_down_or_truncates_its_response() {
+    let agent = node_in_real_time(TestServer::new("")).await;
     // A connected socket rejects datagrams from all other senders, so it acts as a closed port.
     let socket = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
     let closed = socket.local_addr().unwrap();
     socket.connect(closed).unwrap();
     let good = recursor(ResponseCode::NoError).await;
     for (first, host) in [(closed, "small.example"), (good, "large.example")] {
-        let dns = TestServer::new(&format!(
-            "recursors = [\"{first}\", \"{good}\"]\ndns_config {{ recursor_timeout = \"1h\" }}"
-        ));
-        dns.register(node("n", host), vec![], vec![]);
+        let dns = TestServer::of(
+            agent.clone(),
+            &format!(
+                "recursors = [\"{first}\", \"{good}\"]\ndns_config {{ recursor_timeout = \"1h\" }}"
+            ),
+        );
+        dns.register(node("n", host), vec![], vec![]).await;
         let got = tokio::time::timeout(
             Duration::from_secs(120),
             dns.ask("n.node.consul.", RecordType::A),
@@ -187,16 +202,13 @@ async fn cname_is_resolved_although_a_recursor_is_down_or_truncates_its_response
 
 #[tokio::test]
 async fn reverse_lookup_during_an_outage_turns_a_recursors_nxdomain_into_servfail() {
+    let agent = node_in_real_time(TestServer::leaderless("")).await;
     for (theirs, wanted) in [
         (ResponseCode::NoError, ResponseCode::NoError),
         (ResponseCode::NXDomain, ResponseCode::ServFail),
     ] {
-        let fake = FakeNode {
-            broken: true,
-            ..FakeNode::default()
-        };
         let address = recursor(theirs).await;
-        let dns = TestServer::of(fake, &format!("recursors = [\"{address}\"]"));
+        let dns = TestServer::of(agent.clone(), &format!("recursors = [\"{address}\"]"));
         assert_eq!(
             code(&dns.ask("9.0.0.127.in-addr.arpa.", RecordType::PTR).await),
             wanted
