@@ -203,29 +203,15 @@ pub(super) async fn read<T: FromAnswer>(
     read.answer(context, found, query).await
 }
 
-/// Like [`read`], for handlers that match the answer themselves.
-pub(super) async fn read_untyped(
-    context: &Context,
-    params: &Params,
-    query: Query,
-) -> Result<(Answer, Headers), Error> {
-    let read = Read::new(context, params, &query)?;
-    let found = read.find(context, &query).await?;
-    if found.is_large(&query) {
-        agent_env::move_to_pool().await;
-    }
-    Ok(read.answer_here(context, found, &query))
-}
-
 /// Like [`read`], but without a leader it returns the last result that this agent knows.
-pub(super) async fn read_or_last_known(
+pub(super) async fn read_or_last_known<T: FromAnswer>(
     context: &Context,
     params: &Params,
-    query: Query,
-) -> Result<(Answer, Headers), Error> {
-    let mut cached = Read::new(context, params, &query)?;
+    query: &TypedQuery<T>,
+) -> Result<(T, Headers), Error> {
+    let mut cached = Read::new(context, params, query.query())?;
     if cached.consistency() != Consistency::Default || !context.settings().use_cache {
-        return read_untyped(context, params, query).await;
+        return read(context, params, query).await;
     }
 
     cached.cache = Some(CacheControl::default());
@@ -237,20 +223,20 @@ pub(super) async fn read_or_last_known(
     } else {
         // This read also keeps the entry in the cache, so that it is available during an outage. Only the first lookup reaches
         // the servers.
-        cached.find(context, &query).await?.known_leader
+        cached.find(context, query.query()).await?.known_leader
     };
 
     // Prefer the leader, because the cache may lack a write that the caller has just made.
     if asks_leader {
-        match read_untyped(context, params, query.clone()).await {
+        match read(context, params, query).await {
             Err(error) if error.status.is_server_error() => {}
             result => return result,
         }
     }
 
-    let found = cached.find(context, &query).await?;
-    let headers = cached.headers(context, &found, found.index(&query));
-    let reply = found.reply(&query).await;
+    let found = cached.find(context, query.query()).await?;
+    let headers = cached.headers(context, &found, found.index(query.query()));
+    let reply = found.reply(query.query()).await.typed()?;
     Ok((reply.answer, headers.filtered(context, reply.filtered)))
 }
 
@@ -270,17 +256,14 @@ pub(super) fn check_scope(params: &Params) -> Result<(), Error> {
 }
 
 /// The reply to a query that never blocks, and its consistency mode: `?index=` and `?wait=` are ignored.
-pub(super) async fn reply_now(
+pub(super) async fn reply_now<T: FromAnswer>(
     context: &Context,
     params: &Params,
-    query: Query,
-) -> Result<(Reply, Consistency), Error> {
+    query: TypedQuery<T>,
+) -> Result<(Reply<T>, Consistency), Error> {
     let options = options_without_wait(context, params)?;
     let consistency = options.consistency;
-    Ok((
-        context.node().read_untyped(query, options).await?,
-        consistency,
-    ))
+    Ok((context.node().read(query, options).await?, consistency))
 }
 
 fn options_without_wait(context: &Context, params: &Params) -> Result<ReadOptions, Error> {
@@ -298,16 +281,6 @@ pub(super) async fn read_now<T: FromAnswer>(
     params: &Params,
     query: TypedQuery<T>,
 ) -> Result<T, Error> {
-    let options = options_without_wait(context, params)?;
-    Ok(context.node().read(query, options).await?.answer)
-}
-
-/// Like [`read_now`], for handlers that match the answer themselves.
-pub(super) async fn read_now_untyped(
-    context: &Context,
-    params: &Params,
-    query: Query,
-) -> Result<Answer, Error> {
     let (reply, _) = reply_now(context, params, query).await?;
     Ok(reply.answer)
 }

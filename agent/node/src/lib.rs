@@ -390,15 +390,6 @@ impl Node {
         self.route().read(query, options)
     }
 
-    /// As [`Node::read`], for code that handles any query.
-    pub fn read_untyped(
-        &self,
-        query: Query,
-        options: ReadOptions,
-    ) -> impl Future<Output = Result<Reply, Error>> + Send {
-        self.route().read_untyped(query, options)
-    }
-
     /// As [`Node::read`], but returns a [`Found`], from which the caller builds the answer. With `cache`, a read that would be
     /// forwarded uses the agent cache.
     pub fn find<'a>(

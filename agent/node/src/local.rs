@@ -147,7 +147,7 @@ impl Servers for Node {
             loop {
                 tokio::select! {
                     biased;
-                    reply = own.read_untyped(query.clone(), options.clone()) => return reply,
+                    reply = own.route().read_untyped(query.clone(), options.clone()) => return reply,
                     // Retry when the leader changes, because a frozen leader never responds.
                     () = self.inner.router.until_leader_changes() => {}
                 }

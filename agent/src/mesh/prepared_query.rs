@@ -133,9 +133,8 @@ impl prepared::Reader for Recorder<'_> {
         if let Some(datacenter) = failover {
             node = node.for_datacenter(datacenter);
         }
-        let reply = node
-            .read_untyped(query.clone(), ReadOptions::default())
-            .await?;
+        let found = node.find(&query, &ReadOptions::default(), None).await?;
+        let reply = found.reply(&query).await;
         *self.visibility = Visibility::of(&reply);
         self.reads.push((node, query, reply.index));
         Ok(reply)

@@ -252,6 +252,12 @@ impl<T> Clone for TypedQuery<T> {
     }
 }
 
+impl<T> PartialEq for TypedQuery<T> {
+    fn eq(&self, other: &Self) -> bool {
+        self.query == other.query
+    }
+}
+
 impl<T> fmt::Debug for TypedQuery<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.query.fmt(f)

@@ -130,7 +130,11 @@ pub(crate) struct BodyMeta {
 
 impl BodyMeta {
     /// Builds the metadata for a response body. `consistency_level` is empty for transactions.
-    pub(crate) fn of(context: &Context, reply: &Reply, consistency_level: &'static str) -> Self {
+    pub(crate) fn of<T>(
+        context: &Context,
+        reply: &Reply<T>,
+        consistency_level: &'static str,
+    ) -> Self {
         Self {
             index: reply.index.max(1),
             last_contact: u64::try_from(reply.last_contact.as_nanos()).unwrap_or(u64::MAX),
@@ -160,7 +164,7 @@ fn is_anonymous(context: &Context) -> bool {
 }
 
 /// Adds the leader headers to a response that does not use the rest of [`Headers`].
-pub(crate) fn set_leader_headers(response: &mut Response, reply: &Reply) {
+pub(crate) fn set_leader_headers<T>(response: &mut Response, reply: &Reply<T>) {
     let known = if reply.known_leader { "true" } else { "false" };
     let last_contact = u64::try_from(reply.last_contact.as_millis()).unwrap_or(u64::MAX);
     response.set("X-Consul-Knownleader", Value::Static(known));

@@ -7,20 +7,18 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use uuid::Uuid;
 
-use super::catalog::unexpected;
 use super::unsupported;
 use crate::Context;
-use crate::blocking::{Headers, check_scope, read_untyped};
+use crate::blocking::check_scope;
 use crate::endpoint::{Datacenter, Endpoint, Permission};
 use crate::error::Error;
 use crate::json;
 use crate::request::{Params, Request};
 use crate::response::Response;
 use agent_acl::{Access, Resource};
-use agent_node::ReadOptions;
 use agent_state::{
-    AclAnswer, AclCommand, AclGrants, AclPolicy, AclQuery, AclRole, Answer, Command, NodeIdentity,
-    Outcome, Query, Refusal, ServiceIdentity, TemplatedPolicy,
+    AclCommand, AclGrants, AclPolicy, AclRole, Command, NodeIdentity, Outcome, Refusal,
+    ServiceIdentity, TemplatedPolicy,
 };
 use agent_types::name::{StraySpace, check_trimmed};
 use objects::Names;
@@ -71,29 +69,6 @@ pub(crate) async fn call(
     (endpoint.handler)(primary.as_ref().unwrap_or(context), request).await
 }
 
-/// Reads ACL objects for a response, with its headers. Honours the request's consistency mode and `?index=`.
-async fn read_acl(
-    context: &Context,
-    params: &Params,
-    query: AclQuery,
-) -> Result<(AclAnswer, Headers), Error> {
-    match read_untyped(context, params, Query::Acl(query)).await? {
-        (Answer::Acl(answer), headers) => Ok((answer, headers)),
-        _ => Err(unexpected()),
-    }
-}
-
-/// Reads ACL objects from the leader, in order to change them.
-async fn read_acl_now(context: &Context, query: AclQuery) -> Result<AclAnswer, Error> {
-    let reply = context
-        .node()
-        .read_untyped(Query::Acl(query), ReadOptions::default());
-    match reply.await?.answer {
-        Answer::Acl(answer) => Ok(answer),
-        _ => Err(unexpected()),
-    }
-}
-
 /// Proposes a change; false if the object was modified concurrently.
 async fn change(context: &Context, step: AclCommand) -> Result<bool, Error> {
     match context.write(Command::Acl(step)).await? {
@@ -114,7 +89,7 @@ async fn change(context: &Context, step: AclCommand) -> Result<bool, Error> {
         | Outcome::SessionId(_)
         | Outcome::Txn(_)
         | Outcome::TxnFailed(_)
-        | Outcome::Virtual { .. } => Err(unexpected()),
+        | Outcome::Virtual { .. } => Err(agent_node::Error::UNEXPECTED_RESPONSE.into()),
     }
 }
 

@@ -9,9 +9,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use uuid::Uuid;
 
-use super::catalog::unexpected;
 use crate::Context;
-use crate::blocking::{check_scope, read_untyped};
+use crate::blocking::{check_scope, read};
 use crate::endpoint::Permission::CheckedByServer;
 use crate::endpoint::{Endpoint, Limit, endpoint};
 use crate::error::Error;
@@ -19,7 +18,7 @@ use crate::json;
 use crate::request::{Request, parse_u64};
 use crate::response::Response;
 use agent_leader::autopilot::{ClusterHealth, ServerHealth};
-use agent_state::{Answer, Autopilot, Command, Outcome, Query};
+use agent_state::{Autopilot, Command, Outcome, queries};
 use agent_types::duration;
 
 pub(crate) const ENDPOINTS: &[Endpoint] = &[
@@ -172,10 +171,7 @@ fn malformed(reason: impl Display) -> Error {
 
 /// The settings of autopilot.
 async fn configuration(context: &Context, request: &Request) -> Result<Response, Error> {
-    let (answer, headers) = read_untyped(context, &request.params, Query::Autopilot).await?;
-    let Answer::Autopilot(row) = answer else {
-        return Err(unexpected());
-    };
+    let (row, headers) = read(context, &request.params, &queries::autopilot()).await?;
     let settings = Settings::from(row.unwrap_or_default());
     Ok(headers.add_to(context.json(&request.params, &settings)))
 }
@@ -201,7 +197,7 @@ async fn set_configuration(context: &Context, request: &Request) -> Result<Respo
         cas,
     };
     let Outcome::Bool(set) = context.apply(command).await? else {
-        return Err(unexpected());
+        return Err(agent_node::Error::UNEXPECTED_RESPONSE.into());
     };
     Ok(context.json(&request.params, &set))
 }

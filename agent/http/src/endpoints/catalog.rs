@@ -318,8 +318,3 @@ pub(crate) fn tags(params: &Params) -> Vec<String> {
 pub(crate) fn has_meta(node: &Node, meta: &BTreeMap<String, String>) -> bool {
     meta.iter().all(|(k, v)| node.meta.get(k) == Some(v))
 }
-
-/// The error for an answer of the wrong type, for example from a server of another version.
-pub(crate) fn unexpected() -> Error {
-    Error::internal("rpc error making call: unexpected response")
-}

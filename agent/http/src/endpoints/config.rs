@@ -4,9 +4,8 @@ use std::sync::Arc;
 
 use serde::Serialize;
 
-use super::catalog::unexpected;
 use crate::Context;
-use crate::blocking::{check_scope, read_untyped};
+use crate::blocking::{check_scope, read};
 use crate::endpoint::Permission::CheckedByServer;
 use crate::endpoint::{Datacenter, Endpoint, Limit, Selection, endpoint};
 use crate::error::Error;
@@ -20,7 +19,7 @@ use agent_client::tls::pem::check_pair;
 use agent_state::entries::binding::INLINE_CERTIFICATE;
 use agent_state::entries::{self, ConfigEntry};
 use agent_state::filter::schema::Schema;
-use agent_state::{Answer, Command, ConfigEntryCommand, Outcome, Query};
+use agent_state::{Command, ConfigEntryCommand, Outcome, queries};
 
 pub(crate) const ENDPOINTS: &[Endpoint] = &[
     // The handler applies the limit, because the exemption depends on the kind, which is in the body.
@@ -125,15 +124,9 @@ async fn show(
     name: &str,
 ) -> Result<Response, Error> {
     entries::check_kind(kind).map_err(|error| Error::internal(error.to_string()))?;
-    let query = Query::Entry {
-        kind: kind.to_owned(),
-        name: name.to_owned(),
-    };
-    let (answer, headers) = read_untyped(context, &request.params, query).await?;
-    let Answer::Entries(found) = answer else {
-        return Err(unexpected());
-    };
-    let shown = views(context, &found).await?;
+    let query = queries::entry(kind.to_owned(), name.to_owned());
+    let (found, headers) = read(context, &request.params, &query).await?;
+    let shown = views(context, found.as_slice()).await?;
     let Some(entry) = shown.first() else {
         let text = format!("Config entry not found for {kind:?} / {name:?}");
         return Ok(headers.add_to(Error::not_found(text).into()));
@@ -148,10 +141,7 @@ async fn list(context: &Context, request: &Request, kind: &str) -> Result<Respon
     }
     let filter = ResultFilter::from_params(params, &ANY)?;
     let kind = kind.to_owned();
-    let (answer, headers) = read_untyped(context, params, Query::Entries { kind }).await?;
-    let Answer::Entries(found) = answer else {
-        return Err(unexpected());
-    };
+    let (found, headers) = read(context, params, &queries::entries(kind)).await?;
     let shown = filter.apply(views(context, &found).await?);
     Ok(headers.add_to(context.json(params, &shown)))
 }
@@ -210,7 +200,7 @@ async fn delete(context: &Context, request: &Request) -> Result<Response, Error>
 pub(crate) async fn change(context: &Context, step: ConfigEntryCommand) -> Result<bool, Error> {
     match context.apply(Command::CheckedEntry(step)).await? {
         Outcome::Bool(done) => Ok(done),
-        _ => Err(unexpected()),
+        _ => Err(agent_node::Error::UNEXPECTED_RESPONSE.into()),
     }
 }
 

@@ -6,9 +6,8 @@ use hyper::StatusCode;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json};
 
-use super::catalog::unexpected;
 use super::intentions::{bare, decide_at_agent};
-use crate::blocking::{Headers, check_scope, read_or_last_known, read_untyped, wait};
+use crate::blocking::{Headers, check_scope, read, read_or_last_known, wait};
 use crate::endpoint::Permission::{CheckedByHandler, CheckedByServer};
 use crate::endpoint::{Datacenter, Endpoint, OtherParams, endpoint};
 use crate::error::Error;
@@ -19,7 +18,7 @@ use crate::{Context, json};
 use agent_acl::{Access, Resource};
 use agent_ca::{self as ca, Leaf, Update, settings, spiffe};
 use agent_node::ReadOptions;
-use agent_state::{Answer, CaConfig, CaRoot, CaRoots, Query};
+use agent_state::{CaConfig, CaRoot, CaRoots, queries};
 use agent_types::go_bool;
 
 pub(crate) const ENDPOINTS: &[Endpoint] = &[
@@ -143,20 +142,20 @@ pub(crate) fn time(unix_ms: u64) -> String {
 /// The trusted CA roots; with `?pem=true` only their certificates.
 async fn roots(context: &Context, request: &Request) -> Result<Response, Error> {
     let show = roots_format(context, &request.params)?;
-    show(read_untyped(context, &request.params, Query::CaRoots).await?)
+    show(read(context, &request.params, &queries::ca_roots()).await?)
 }
 
 /// Like [`roots`], but returns the last known roots if there is no leader.
 async fn agent_roots(context: &Context, request: &Request) -> Result<Response, Error> {
     let show = roots_format(context, &request.params)?;
-    show(read_or_last_known(context, &request.params, Query::CaRoots).await?)
+    show(read_or_last_known(context, &request.params, &queries::ca_roots()).await?)
 }
 
 /// Validates a request for the CA roots, and returns a function that renders the response from the read's result.
 fn roots_format(
     context: &Context,
     params: &Params,
-) -> Result<impl FnOnce((Answer, Headers)) -> Result<Response, Error>, Error> {
+) -> Result<impl FnOnce((CaRoots, Headers)) -> Result<Response, Error>, Error> {
     let pem = match params.non_empty("pem").map(go_bool::parse) {
         None => false,
         Some(Some(pem)) => pem,
@@ -167,10 +166,7 @@ fn roots_format(
     };
     check_scope(params)?;
     check_enabled(context)?;
-    Ok(move |(answer, headers): (Answer, Headers)| {
-        let Answer::CaRoots(found) = answer else {
-            return Err(unexpected());
-        };
+    Ok(move |(found, headers): (CaRoots, Headers)| {
         Ok(headers.add_to(if pem {
             chain(&found)
         } else {
@@ -234,10 +230,7 @@ async fn configuration(context: &Context, request: &Request) -> Result<Response,
     let params = &request.params;
     check_scope(params)?;
     check_enabled(context)?;
-    let (answer, headers) = read_untyped(context, params, Query::CaConfig).await?;
-    let Answer::CaConfig(row) = answer else {
-        return Err(unexpected());
-    };
+    let (row, headers) = read(context, params, &queries::ca_config()).await?;
     let row = row.ok_or_else(|| Error::internal("CA has not finished initializing"))?;
     Ok(headers.add_to(context.json(params, &configured(&row))))
 }
@@ -281,11 +274,8 @@ async fn set_configuration(context: &Context, request: &Request) -> Result<Respo
 async fn known_state(context: &Context) -> Result<Option<Map<String, Json>>, Error> {
     let reply = context
         .node()
-        .read_untyped(Query::CaConfig, ReadOptions::default());
-    match reply.await?.answer {
-        Answer::CaConfig(row) => Ok(row.and_then(|row| configured(&row).state)),
-        _ => Err(unexpected()),
-    }
+        .read(queries::ca_config(), ReadOptions::default());
+    Ok(reply.await?.answer.and_then(|row| configured(&row).state))
 }
 
 fn configured(row: &CaConfig) -> ConfigurationView<'_> {

@@ -3,16 +3,16 @@
 use hyper::StatusCode;
 use serde::{Deserialize, Serialize};
 
-use super::catalog::{named_in_body, unexpected};
+use super::catalog::named_in_body;
 use crate::Context;
-use crate::blocking::{check_scope, read_untyped};
+use crate::blocking::{check_scope, read};
 use crate::endpoint::Permission::{CheckedByServer, Public};
 use crate::endpoint::{Datacenter, Endpoint, endpoint};
 use crate::error::Error;
 use crate::json;
 use crate::request::{Params, Request};
 use crate::response::{Response, empty};
-use agent_state::{Answer, NodeCoordinate, Query};
+use agent_state::{NodeCoordinate, queries};
 use agent_types::coordinate::{Coordinate, DIMENSIONS};
 
 pub(crate) const ENDPOINTS: &[Endpoint] = &[
@@ -71,21 +71,14 @@ async fn datacenters(context: &Context, request: &Request) -> Result<Response, E
 
 /// The coordinates of all nodes.
 async fn nodes(context: &Context, request: &Request) -> Result<Response, Error> {
-    let (answer, headers) = read_untyped(context, &request.params, Query::Coordinates).await?;
-    let Answer::Coordinates(rows) = answer else {
-        return Err(unexpected());
-    };
+    let (rows, headers) = read(context, &request.params, &queries::coordinates()).await?;
     Ok(headers.add_to(context.json(&request.params, &views(&request.params, &rows))))
 }
 
 /// A list with one node's coordinate. 404 if it is unknown.
 async fn node(context: &Context, request: &Request) -> Result<Response, Error> {
     let node = request.name("Missing node name")?;
-    let (answer, headers) =
-        read_untyped(context, &request.params, Query::NodeCoordinate { node }).await?;
-    let Answer::Coordinates(rows) = answer else {
-        return Err(unexpected());
-    };
+    let (rows, headers) = read(context, &request.params, &queries::node_coordinate(node)).await?;
     let views = views(&request.params, &rows);
     Ok(headers.add_to(if views.is_empty() {
         empty(StatusCode::NOT_FOUND)

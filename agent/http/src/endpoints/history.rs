@@ -3,9 +3,8 @@
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use super::catalog::unexpected;
 use crate::Context;
-use crate::blocking::{check_scope, read_untyped};
+use crate::blocking::{Headers, check_scope, read};
 use crate::endpoint::Permission::CheckedByServer;
 use crate::endpoint::{Endpoint, endpoint};
 use crate::error::Error;
@@ -14,9 +13,10 @@ use crate::request::{Params, Request};
 use crate::response::Response;
 use crate::server::restrictions::check_path;
 use agent_state::RevisedTable::{Entries, Keys};
+use agent_state::queries::{self, FromAnswer, TypedQuery};
 use agent_state::{
-    Answer, Command, Difference, Outcome, Query, RevisedTable, RevisionAnswer, RevisionCommand,
-    RevisionQuery, RowVersion, Scope, Undo, UndoTarget, entries,
+    Command, Difference, Edit, Outcome, RevisedTable, RevisionCommand, RowVersion, Scope, Undo,
+    UndoTarget, entries,
 };
 
 pub(crate) const ENDPOINTS: &[Endpoint] = &[
@@ -63,10 +63,12 @@ async fn history(
     let params = &request.params;
     let scope = scope(context, request, table).await?;
     if params.is_set("deleted") {
-        query(context, params, RevisionQuery::Deleted(scope)).await
-    } else {
-        query(context, params, RevisionQuery::Edits(scope)).await
+        let (names, headers) = read_history(context, params, queries::deleted(scope)).await?;
+        return Ok(headers.add_to(context.json(params, &names)));
     }
+    let (edits, headers) = read_history(context, params, queries::edits(scope)).await?;
+    let shown = Value::from_iter(edits.iter().map(show_edit));
+    Ok(headers.add_to(context.json(params, &shown)))
 }
 
 /// Deletes earlier values.
@@ -105,7 +107,18 @@ async fn plan_undo(
         (None, Some(text)) => UndoTarget::Time(unix_ms(text)?),
         (None, None) => UndoTarget::Previous,
     };
-    query(context, params, RevisionQuery::Undo(scope, to)).await
+    let (plan, headers) = read_history(context, params, queries::undo_plan(scope, to)).await?;
+    let shown = json!({
+        "Index": plan.index,
+        "ReadAt": plan.read_at,
+        "CompleteSince": plan.complete_since,
+        "Count": plan.count,
+        "Differences": show(&plan.differences),
+        "Unknown": plan.unknown,
+        "Locked": plan.locked,
+        "ResultsFilteredByACLs": headers.is_filtered(),
+    });
+    Ok(headers.add_to(context.json(params, &shown)))
 }
 
 /// Performs the undo that [`plan_undo`] has shown.
@@ -177,46 +190,33 @@ async fn change(
         is_prefix: false,
         ..scope.clone()
     };
-    query(context, &Params::default(), RevisionQuery::Edits(single)).await?;
+    read_history(context, &Params::default(), queries::edits(single)).await?;
     let outcome = context.apply(Command::Revisions(Box::new(step))).await?;
     Ok(context.json(params, &(outcome != Outcome::Bool(false))))
 }
 
-async fn query(
+/// Reads the history. Fails with 404 if the history is off.
+async fn read_history<T>(
     context: &Context,
     params: &Params,
-    query: RevisionQuery,
-) -> Result<Response, Error> {
-    let (answer, headers) =
-        read_untyped(context, params, Query::Revisions(Box::new(query))).await?;
-    let Answer::Revisions(answer) = answer else {
-        return Err(unexpected());
-    };
-    let body = match *answer {
-        RevisionAnswer::Off => return Err(Error::not_found(OFF)),
-        RevisionAnswer::Deleted(names) => json!(names),
-        RevisionAnswer::Edits(edits) => Value::from_iter(edits.iter().map(|edit| {
-            let time = i64::try_from(edit.unix_ms).ok();
-            json!({
-                "Index": edit.index,
-                "Time": time.and_then(|ms| Timestamp::from_millisecond(ms).ok()),
-                "AccessorID": edit.writer,
-                "Count": edit.count,
-                "Differences": show(&edit.differences),
-            })
-        })),
-        RevisionAnswer::Undo(plan) => json!({
-            "Index": plan.index,
-            "ReadAt": plan.read_at,
-            "CompleteSince": plan.complete_since,
-            "Count": plan.count,
-            "Differences": show(&plan.differences),
-            "Unknown": plan.unknown,
-            "Locked": plan.locked,
-            "ResultsFilteredByACLs": headers.is_filtered(),
-        }),
-    };
-    Ok(headers.add_to(context.json(params, &body)))
+    query: TypedQuery<Option<T>>,
+) -> Result<(T, Headers), Error>
+where
+    Option<T>: FromAnswer,
+{
+    let (found, headers) = read(context, params, &query).await?;
+    Ok((found.ok_or(Error::not_found(OFF))?, headers))
+}
+
+fn show_edit(edit: &Edit) -> Value {
+    let time = i64::try_from(edit.unix_ms).ok();
+    json!({
+        "Index": edit.index,
+        "Time": time.and_then(|ms| Timestamp::from_millisecond(ms).ok()),
+        "AccessorID": edit.writer,
+        "Count": edit.count,
+        "Differences": show(&edit.differences),
+    })
 }
 
 fn show(differences: &[Difference]) -> Value {

@@ -9,11 +9,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use tokio::time::sleep;
 
-use super::catalog::unexpected;
 use super::config::change;
 use super::session::parse_id;
 use crate::Context;
-use crate::blocking::{Headers, check_scope, read_or_last_known, read_untyped};
+use crate::blocking::{Headers, check_scope, read, read_or_last_known};
 use crate::endpoint::Permission::{CheckedByHandler, CheckedByServer};
 use crate::endpoint::{Datacenter, Endpoint, Selection, endpoint};
 use crate::error::{Error, wrong_method};
@@ -28,7 +27,8 @@ use agent_state::entries::intentions::{self, Decision, End, Intention, Intention
 use agent_state::entries::{self};
 use agent_state::filter::schema::Schema;
 use agent_state::name::is_same_name;
-use agent_state::{Answer, ConfigEntry, ConfigEntryCommand, GraphAnswer, GraphQuery, Query};
+use agent_state::queries::{self, TypedQuery};
+use agent_state::{ConfigEntry, ConfigEntryCommand};
 
 pub(crate) const ENDPOINTS: &[Endpoint] = &[
     endpoint!(GET, "/v1/connect/intentions", CheckedByServer, all)
@@ -186,20 +186,16 @@ fn unknown() -> Error {
 
 async fn show_exact(context: &Context, request: &Request) -> Result<Response, Error> {
     let (source, destination) = ends(&request.params)?;
-    let kind = intentions::KIND.to_owned();
-    let name = destination.to_owned();
-    let read = |query| read_intentions(context, &request.params, query);
-    let (found, headers) = match read(Query::Entry { kind, name }).await {
+    let params = &request.params;
+    let (found, headers) = match read(context, params, &entry_query(destination)).await {
+        Ok((entry, headers)) => (intentions::all(entry.as_slice()), headers),
         // The token may not read the destination's entry. Retry by source, because permission on the source is enough, as for
         // `match`.
         Err(denied) if denied.status == StatusCode::FORBIDDEN => {
-            let query = GraphQuery::Matching {
-                end: End::Source,
-                services: vec![source.to_owned()],
-            };
-            read(Query::Graph(query)).await?
+            let query = queries::matching_intentions(End::Source, vec![source.to_owned()]);
+            read_intentions(context, params, query).await?
         }
-        result => result?,
+        Err(error) => return Err(error),
     };
     let exact = |intention: &&Intention| intention.is_between(source, destination);
     let found = found.iter().find(exact).ok_or_else(unknown)?;
@@ -272,7 +268,7 @@ async fn matching(context: &Context, request: &Request) -> Result<Response, Erro
         .map(service_of)
         .map(str::to_owned)
         .collect();
-    let query = Query::Graph(GraphQuery::Matching { end, services });
+    let query = queries::matching_intentions(end, services);
     let (found, headers) = read_intentions(context, params, query).await?;
 
     let mut shown: BTreeMap<&str, Vec<Value>> = BTreeMap::new();
@@ -321,14 +317,8 @@ async fn decide(
     source: &str,
     destination: &str,
 ) -> Result<(Option<Decision>, Headers), Error> {
-    let query = Query::Graph(GraphQuery::Connection {
-        source: source.to_owned(),
-        destination: destination.to_owned(),
-    });
-    match read_untyped(context, params, query).await? {
-        (Answer::Graph(GraphAnswer::Connection(decision)), headers) => Ok((decision, headers)),
-        _ => Err(unexpected()),
-    }
+    let query = queries::connection_decision(source.to_owned(), destination.to_owned());
+    read(context, params, &query).await
 }
 
 /// Like [`decide`], but also works without a leader if the token may read the destination's intentions.
@@ -344,16 +334,9 @@ pub(crate) async fn decide_at_agent(
     {
         return decide(context, params, source, destination).await;
     }
-    let query = Query::Graph(GraphQuery::Matching {
-        end: End::Destination,
-        services: vec![destination.to_owned()],
-    });
-    match read_or_last_known(context, params, query).await? {
-        (Answer::Entries(found), headers) => {
-            Ok((intentions::decide(&found, source, destination), headers))
-        }
-        _ => Err(unexpected()),
-    }
+    let query = queries::matching_intentions(End::Destination, vec![destination.to_owned()]);
+    let (found, headers) = read_or_last_known(context, params, &query).await?;
+    Ok((intentions::decide(&found, source, destination), headers))
 }
 
 fn required<'a>(params: &'a Params, name: &str) -> Result<&'a str, Error> {
@@ -384,19 +367,22 @@ pub(crate) fn bare(name: &str) -> Result<&str, Error> {
 
 async fn list(context: &Context, params: &Params) -> Result<(Vec<Intention>, Headers), Error> {
     let kind = intentions::KIND.to_owned();
-    read_intentions(context, params, Query::Entries { kind }).await
+    read_intentions(context, params, queries::entries(kind)).await
 }
 
 /// Runs a query that is answered with config entries.
 async fn read_intentions(
     context: &Context,
     params: &Params,
-    query: Query,
+    query: TypedQuery<Vec<Arc<ConfigEntry>>>,
 ) -> Result<(Vec<Intention>, Headers), Error> {
-    match read_untyped(context, params, query).await? {
-        (Answer::Entries(entries), headers) => Ok((intentions::all(&entries), headers)),
-        _ => Err(unexpected()),
-    }
+    let (entries, headers) = read(context, params, &query).await?;
+    Ok((intentions::all(&entries), headers))
+}
+
+/// The query for the config entry with the intentions of a destination.
+fn entry_query(destination: &str) -> TypedQuery<Option<Arc<ConfigEntry>>> {
+    queries::entry(intentions::KIND.to_owned(), destination.to_owned())
 }
 
 /// Checks that the token may change the intentions of a destination.
@@ -413,15 +399,9 @@ fn may_change(context: &Context, destination: &str) -> Result<(), Error> {
 /// All `service-intentions` config entries, read from the leader.
 async fn entries_now(context: &Context) -> Result<Vec<Arc<ConfigEntry>>, Error> {
     let kind = intentions::KIND.to_owned();
-    let query = Query::Entries { kind };
-    let reply = context
-        .node()
-        .read_untyped(query, ReadOptions::default())
-        .await?;
-    match reply.answer {
-        Answer::Entries(entries) => Ok(entries),
-        _ => Err(unexpected()),
-    }
+    let query = queries::entries(kind);
+    let reply = context.node().read(query, ReadOptions::default()).await?;
+    Ok(reply.answer)
 }
 
 /// The config entry with the intentions of a destination.
@@ -495,11 +475,9 @@ async fn remove(
 
 /// Fails if the destination has an entry that the token cannot read because the stored name differs in case.
 async fn refuse_hidden(context: &Context, destination: &str) -> Result<(), Error> {
-    let kind = intentions::KIND.to_owned();
-    let name = destination.to_owned();
     let reply = context
         .node()
-        .read_untyped(Query::Entry { kind, name }, ReadOptions::default())
+        .read(entry_query(destination), ReadOptions::default())
         .await?;
     if reply.filtered {
         let text = format!(

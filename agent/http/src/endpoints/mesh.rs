@@ -7,9 +7,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::catalog::unexpected;
 use crate::Context;
-use crate::blocking::{FILTERED_BY_ACLS, check_scope, read_untyped};
+use crate::blocking::{FILTERED_BY_ACLS, check_scope, read};
 use crate::endpoint::Permission::CheckedByServer;
 use crate::endpoint::{Endpoint, OtherParams, Selection, endpoint};
 use crate::error::Error;
@@ -18,7 +17,7 @@ use crate::request::Request;
 use crate::response::{self, Response};
 use agent_state::entries::chain::ChainRequest;
 use agent_state::entries::gateways::GatewayService;
-use agent_state::{ANONYMOUS_SECRET, Answer, Command, Outcome, Query, VirtualIpCommand};
+use agent_state::{ANONYMOUS_SECRET, Command, Outcome, VirtualIpCommand, queries};
 use agent_types::duration;
 
 pub(crate) const ENDPOINTS: &[Endpoint] = &[
@@ -98,13 +97,11 @@ async fn discovery_chain(context: &Context, request: &Request) -> Result<Respons
     }
 
     let params = &request.params;
-    let (answer, headers) = read_untyped(context, params, Query::Chain(Box::new(wanted))).await?;
-    let Answer::Chain(compiled) = answer else {
-        return Err(unexpected());
-    };
+    let (compiled, headers) = read(context, params, &queries::chain(wanted)).await?;
     let text = compiled
         .map_err(|why| Error::internal(format!("failed to compile discovery chain: {why}")))?;
-    let shown: Value = serde_json::from_str(&text).map_err(|_| unexpected())?;
+    let shown: Value =
+        serde_json::from_str(&text).map_err(|_| agent_node::Error::UNEXPECTED_RESPONSE)?;
     Ok(headers.add_to(context.json(params, &shown)))
 }
 
@@ -152,11 +149,7 @@ fn overrides(body: &[u8], wanted: &mut ChainRequest) -> Result<(), Error> {
 async fn gateway_services(context: &Context, request: &Request) -> Result<Response, Error> {
     let params = &request.params;
     let gateway = request.name("Missing gateway name")?;
-    let (answer, headers) =
-        read_untyped(context, params, Query::GatewayServices { gateway }).await?;
-    let Answer::GatewayServices(found) = answer else {
-        return Err(unexpected());
-    };
+    let (found, headers) = read(context, params, &queries::gateway_services(gateway)).await?;
     let shown: Vec<_> = found.iter().map(GatewayView::of).collect();
     Ok(headers.add_to(context.json(params, &shown)))
 }
@@ -224,10 +217,7 @@ impl<'a> GatewayView<'a> {
 /// Exported services with their consumers.
 async fn exported_services(context: &Context, request: &Request) -> Result<Response, Error> {
     let params = &request.params;
-    let (answer, headers) = read_untyped(context, params, Query::ExportedServices).await?;
-    let Answer::ExportedServices(found) = answer else {
-        return Err(unexpected());
-    };
+    let (found, headers) = read(context, params, &queries::exported_services()).await?;
     let shown: Vec<_> = found
         .iter()
         .map(|(service, peers)| json!({"Service": service, "Consumers": {"Peers": peers}}))
@@ -280,7 +270,7 @@ async fn assign_virtual_ips(context: &Context, request: &Request) -> Result<Resp
     };
     let Outcome::Virtual { found, taken_from } = context.apply(Command::Virtual(step)).await?
     else {
-        return Err(unexpected());
+        return Err(agent_node::Error::UNEXPECTED_RESPONSE.into());
     };
     let from: Vec<_> = taken_from
         .iter()

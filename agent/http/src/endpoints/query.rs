@@ -8,10 +8,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use uuid::Uuid;
 
-use super::catalog::unexpected;
 use crate::Context;
 use crate::blocking::{
-    BodyMeta, Headers, Read, check_scope, effective, read_now_untyped, read_untyped, translated,
+    BodyMeta, Headers, Read, check_scope, effective, read, read_now, translated,
 };
 use crate::endpoint::Permission::CheckedByServer;
 use crate::endpoint::{Endpoint, endpoint};
@@ -25,8 +24,8 @@ use agent_node::prepared::{self, Authority};
 use agent_rpc::Reply;
 use agent_state::views::{HealthView, with_nulls};
 use agent_state::{
-    Answer, Command, Outcome, PreparedQuery, PreparedQueryCommand, Query, QueryDns, QueryFailover,
-    QueryService, QueryTemplate, Refusal, ServiceHealth,
+    Command, Outcome, PreparedQuery, PreparedQueryCommand, Query, QueryDns, QueryFailover,
+    QueryService, QueryTemplate, Refusal, ServiceHealth, queries,
 };
 use agent_types::name::check_trimmed;
 
@@ -45,11 +44,8 @@ const EXPLAIN: &str = "/explain";
 
 /// All prepared queries.
 async fn all(context: &Context, request: &Request) -> Result<Response, Error> {
-    let (answer, headers) = read_untyped(context, &request.params, Query::PreparedQueries).await?;
-    let Answer::PreparedQueries(queries) = answer else {
-        return Err(unexpected());
-    };
-    let shown: Vec<_> = queries.iter().map(|query| with_nulls(&**query)).collect();
+    let (all, headers) = read(context, &request.params, &queries::prepared_queries()).await?;
+    let shown: Vec<_> = all.iter().map(|query| with_nulls(&**query)).collect();
     Ok(headers.add_to(context.json(&request.params, &shown)))
 }
 
@@ -80,16 +76,14 @@ async fn unused_id(context: &Context, text: &str) -> Result<Uuid, Error> {
         .map_err(|_| Error::bad_request(format!("Invalid id {text:?}: not a UUID")))?;
     let checked = context.with_current_permissions().await?;
     checked.authorize(Resource::Acl, "", Access::Write)?;
-    let query = Query::PreparedQuery {
-        id_or_name: id.to_string(),
-    };
+    let query = queries::prepared_query(id.to_string());
     match context
         .node()
-        .read_untyped(query, node::ReadOptions::default())
+        .read(query, node::ReadOptions::default())
         .await?
         .answer
     {
-        Answer::PreparedQuery(Some(known)) if known.id == id => Err(Error::bad_request(format!(
+        Some(known) if known.id == id => Err(Error::bad_request(format!(
             "A prepared query with ID {id} already exists"
         ))),
         _ => Ok(id),
@@ -161,11 +155,8 @@ async fn listed(
     request: &Request,
     id: Uuid,
 ) -> Result<(Option<Arc<PreparedQuery>>, Headers), Error> {
-    let (answer, headers) = read_untyped(context, &request.params, Query::PreparedQueries).await?;
-    let Answer::PreparedQueries(queries) = answer else {
-        return Err(unexpected());
-    };
-    let found = queries.into_iter().find(|query| query.id == id);
+    let (all, headers) = read(context, &request.params, &queries::prepared_queries()).await?;
+    let found = all.into_iter().find(|query| query.id == id);
     Ok((found, headers))
 }
 
@@ -176,13 +167,8 @@ async fn unlisted(
     request: &Request,
     id: Uuid,
 ) -> Result<Arc<PreparedQuery>, Error> {
-    let query = Query::PreparedQuery {
-        id_or_name: id.to_string(),
-    };
-    let Answer::PreparedQuery(found) = read_now_untyped(context, &request.params, query).await?
-    else {
-        return Err(unexpected());
-    };
+    let query = queries::prepared_query(id.to_string());
+    let found = read_now(context, &request.params, query).await?;
     // Compare the ID to exclude a catch-all template, which matches any name.
     let found = found.filter(|found| found.id == id).ok_or_else(not_found)?;
     match found.ruled_name() {
@@ -257,7 +243,10 @@ async fn execute(context: &Context, request: &Request, name: &str) -> Result<Res
         tracing::error!(target: "http", %datacenter, error = %error.text, "Failed querying for service in datacenter");
     }
 
-    let (headers, meta) = reader.last.take().ok_or_else(unexpected)?;
+    let (headers, meta) = reader
+        .last
+        .take()
+        .ok_or(agent_node::Error::UNEXPECTED_RESPONSE)?;
     shuffle(context, &mut executed.instances);
     let near = params
         .non_empty("near")
@@ -358,10 +347,7 @@ async fn explain(context: &Context, request: &Request, name: &str) -> Result<Res
     let query = prepared::definition(&mut reader, Authority::Caller, name).await?;
     let (query, (headers, meta)) = query.zip(reader.last).ok_or_else(not_found)?;
     // The list is ACL-filtered, so it shows whether the token may read this query.
-    let listed = read_now_untyped(context, &request.params, Query::PreparedQueries).await?;
-    let Answer::PreparedQueries(listed) = listed else {
-        return Err(unexpected());
-    };
+    let listed = read_now(context, &request.params, queries::prepared_queries()).await?;
     if listed.iter().all(|visible| visible.id != query.id) {
         return Err(denied());
     }

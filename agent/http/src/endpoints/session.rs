@@ -1,5 +1,6 @@
 //! `/v1/session/`
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -7,8 +8,7 @@ use serde_json::Value;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::catalog::unexpected;
-use crate::blocking::{check_scope, read_untyped};
+use crate::blocking::{check_scope, read};
 use crate::endpoint::Permission::CheckedByServer;
 use crate::endpoint::{Endpoint, OtherParams, Selection, endpoint};
 use crate::error::Error;
@@ -16,7 +16,8 @@ use crate::json;
 use crate::request::Request;
 use crate::response::Response;
 use crate::{Context, Settings};
-use agent_state::{Answer, Behavior, Command, Outcome, Query, SERF_HEALTH, ServiceCheck, Session};
+use agent_state::queries::{self, TypedQuery};
+use agent_state::{Behavior, Command, Outcome, SERF_HEALTH, ServiceCheck, Session};
 use agent_types::duration;
 
 pub(crate) const ENDPOINTS: &[Endpoint] = &[
@@ -78,7 +79,7 @@ async fn create(context: &Context, request: &Request) -> Result<Response, Error>
         Outcome::Error { text, .. } => {
             return Err(Error::internal(format!("apply failed: {text}")));
         }
-        _ => return Err(unexpected()),
+        _ => return Err(agent_node::Error::UNEXPECTED_RESPONSE.into()),
     };
 
     #[derive(Serialize)]
@@ -118,26 +119,26 @@ async fn info(context: &Context, request: &Request) -> Result<Response, Error> {
     let text = request.name("Missing session")?;
     // A malformed ID becomes the nil UUID, which no session has, so it gets the same headers as an unknown session.
     let id = parse_id(&text).unwrap_or_default();
-    list_of(context, request, Query::Session { id }).await
+    let (session, headers) = read(context, &request.params, &queries::session(id)).await?;
+    Ok(headers.add_to(context.json(&request.params, &session.as_slice())))
 }
 
 async fn list(context: &Context, request: &Request) -> Result<Response, Error> {
-    list_of(context, request, Query::Sessions).await
+    list_of(context, request, queries::sessions()).await
 }
 
 /// The sessions of a node.
 async fn list_of_node(context: &Context, request: &Request) -> Result<Response, Error> {
     let node = request.name("Missing node name")?;
-    list_of(context, request, Query::NodeSessions { node }).await
+    list_of(context, request, queries::node_sessions(node)).await
 }
 
-async fn list_of(context: &Context, request: &Request, query: Query) -> Result<Response, Error> {
-    let (answer, headers) = read_untyped(context, &request.params, query).await?;
-    let sessions = match answer {
-        Answer::Sessions(sessions) => sessions,
-        Answer::Session(session) => session.into_iter().collect(),
-        _ => return Err(unexpected()),
-    };
+async fn list_of(
+    context: &Context,
+    request: &Request,
+    query: TypedQuery<Vec<Arc<Session>>>,
+) -> Result<Response, Error> {
+    let (sessions, headers) = read(context, &request.params, &query).await?;
     Ok(headers.add_to(context.json(&request.params, &sessions)))
 }
 

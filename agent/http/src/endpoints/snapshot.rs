@@ -24,9 +24,7 @@ use agent_env::bounded_file::current_snapshot_bytes_max;
 use agent_node::Reply;
 use agent_raft::run_blocking;
 use agent_rpc::formats::used_features;
-use agent_state::{
-    AclToken, Answer, Command, Feature, Query, RESTORE_PART_BYTES, RestoreCommand, Store,
-};
+use agent_state::{AclToken, Command, Feature, RESTORE_PART_BYTES, RestoreCommand, Store, queries};
 use indexes::{Position, floor_above_running, index_floor};
 
 pub(crate) const ENDPOINTS: &[Endpoint] = &[
@@ -140,8 +138,8 @@ async fn save(context: &Context, request: &Request) -> Result<Response, Error> {
 }
 
 /// Returns a reply that supplies the values for the leader headers.
-async fn leader_contact(context: &Context, request: &Request) -> Result<Reply, Error> {
-    let asked = reply_now(context, &request.params, Query::Noop);
+async fn leader_contact(context: &Context, request: &Request) -> Result<Reply<()>, Error> {
+    let asked = reply_now(context, &request.params, queries::noop());
     if !request.params.has("stale") {
         return Ok(asked.await?.0);
     }
@@ -150,7 +148,7 @@ async fn leader_contact(context: &Context, request: &Request) -> Result<Reply, E
         Ok(Ok((reply, _))) => Ok(reply),
         Ok(Err(error)) if !error.status.is_server_error() => Err(error),
         Ok(Err(_)) | Err(_) => Ok(Reply {
-            answer: Answer::Nothing,
+            answer: (),
             index: 1,
             known_leader: false,
             last_contact: NEVER,
@@ -159,10 +157,10 @@ async fn leader_contact(context: &Context, request: &Request) -> Result<Reply, E
     }
 }
 
-/// Returns the highest index that clients of this cluster can have seen. [`Query::Noop`] is not used, because its index lacks the
+/// Returns the highest index that clients of this cluster can have seen. [`queries::noop`] is not used, because its index lacks the
 /// offset that earlier restores added.
 async fn state_index(context: &Context, request: &Request) -> Result<u64, Error> {
-    let (reply, _) = reply_now(context, &request.params, Query::Txn(Vec::new())).await?;
+    let (reply, _) = reply_now(context, &request.params, queries::txn(Vec::new())).await?;
     Ok(reply.index)
 }
 
@@ -234,12 +232,9 @@ async fn restore(context: &Context, request: &Request) -> Result<Response, Error
         )));
     }
 
-    let (cluster, _) = reply_now(context, &request.params, Query::ClusterId).await?;
+    let (cluster, _) = reply_now(context, &request.params, queries::cluster_id()).await?;
     let own = Position {
-        cluster: match cluster.answer {
-            Answer::ClusterId(id) => id,
-            _ => None,
-        },
+        cluster: cluster.answer,
         index,
         unix_ms: context.unix_ms(),
     };

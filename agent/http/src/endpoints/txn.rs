@@ -11,10 +11,10 @@ use serde_json::Value as Json;
 use uuid::Uuid;
 
 use super::catalog::bodies::{CheckBody, ServiceBody};
-use super::catalog::{external_node, unexpected};
+use super::catalog::external_node;
 use super::session::parse_id;
 use crate::blocking::{
-    BodyMeta, check_scope, mark_filtered, read_now_untyped, reply_now, set_leader_headers,
+    BodyMeta, check_scope, mark_filtered, read_now, reply_now, set_leader_headers,
 };
 use crate::endpoint::Permission::CheckedByServer;
 use crate::endpoint::{Endpoint, endpoint};
@@ -26,8 +26,8 @@ use crate::response::Response;
 use crate::{Context, Settings, key_names};
 use agent_state::views::{CheckView, NodeService, with_nulls};
 use agent_state::{
-    Answer, CatalogVerb, KvCommand, KvEntry, KvOp, KvRead, KvWrite, Node, Outcome, Query, SmallMap,
-    TxnError, TxnOp, TxnResult,
+    CatalogVerb, KvCommand, KvEntry, KvOp, KvRead, KvWrite, Node, Outcome, SmallMap, TxnError,
+    TxnOp, TxnResult, queries,
 };
 use agent_types::go_base64;
 use op_error::OpError;
@@ -60,12 +60,10 @@ async fn handle(context: &Context, request: &Request) -> Result<Response, Error>
     for NodeOpBody { verb, node } in ops.iter_mut().filter_map(|op| op.node.as_mut()) {
         // Transactions in the Raft log select nodes only by name, so resolve the ID first.
         if verb == "get" && node.node.is_empty() && !node.id.is_empty() {
-            let query = Query::NodeServices {
-                node: node.id.clone(),
-            };
-            node.node = match Box::pin(read_now_untyped(context, &request.params, query)).await? {
-                Answer::NodeServices(Some(found)) => found.node.node.clone(),
-                _ => node.id.clone(),
+            let query = queries::node_services(node.id.clone());
+            node.node = match read_now(context, &request.params, query).await? {
+                Some(found) => found.node.node.clone(),
+                None => node.id.clone(),
             };
         }
     }
@@ -74,7 +72,7 @@ async fn handle(context: &Context, request: &Request) -> Result<Response, Error>
         if key_slashes::needs_lookup(&kv.key, &request.params) {
             let name = std::mem::take(&mut kv.key);
             let key = key_slashes::resolve(context, &request.params, name, kv.action());
-            kv.key = Box::pin(key).await?;
+            kv.key = key.await?;
         }
     }
 
@@ -108,13 +106,13 @@ async fn run(
     }
     let ops: Vec<TxnOp> = ops.into_iter().flatten().collect();
     if ops.iter().all(TxnOp::is_read) {
-        return read_untyped(context, request, ops).await;
+        return read_only(context, request, ops).await;
     }
     match external_node::transact(context, ops).await? {
         Outcome::Txn(results) => Ok(done(context, request, &results, None)),
         Outcome::TxnFailed(errors) => Ok(failed(context, request, &errors, None)),
         Outcome::Error { text, .. } => Err(Error::internal(text)),
-        _ => Err(unexpected()),
+        _ => Err(agent_node::Error::UNEXPECTED_RESPONSE.into()),
     }
 }
 
@@ -142,12 +140,12 @@ async fn invalid(
     }
 
     if !valid.is_empty() {
-        let answer = read_now_untyped(context, &request.params, Query::Txn(valid)).await?;
-        let Answer::Txn(answer) = answer else {
-            return Err(unexpected());
-        };
+        let answer = read_now(context, &request.params, queries::txn(valid)).await?;
+
         for TxnError { op_index, what } in answer.err().unwrap_or_default() {
-            let op_index = *positions.get(op_index).ok_or_else(unexpected)?;
+            let op_index = *positions
+                .get(op_index)
+                .ok_or(agent_node::Error::UNEXPECTED_RESPONSE)?;
             errors.push(TxnError { op_index, what });
         }
         errors.sort_by_key(|error| error.op_index);
@@ -156,17 +154,16 @@ async fn invalid(
 }
 
 /// Runs a read-only transaction. The response has no index header.
-async fn read_untyped(
+async fn read_only(
     context: &Context,
     request: &Request,
     ops: Vec<TxnOp>,
 ) -> Result<Response, Error> {
-    let (reply, _) = reply_now(context, &request.params, Query::Txn(ops)).await?;
+    let (reply, _) = reply_now(context, &request.params, queries::txn(ops)).await?;
     let meta = BodyMeta::of(context, &reply, "");
     let mut response = match &reply.answer {
-        Answer::Txn(Ok(results)) => done(context, request, results, Some(meta)),
-        Answer::Txn(Err(errors)) => failed(context, request, errors, Some(meta)),
-        _ => return Err(unexpected()),
+        Ok(results) => done(context, request, results, Some(meta)),
+        Err(errors) => failed(context, request, errors, Some(meta)),
     };
     set_leader_headers(&mut response, &reply);
     Ok(mark_filtered(context, response, reply.filtered))

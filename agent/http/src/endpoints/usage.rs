@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::catalog::unexpected;
 use crate::Context;
 use crate::blocking::{BodyMeta, Read, reply_now};
 use crate::endpoint::Permission::{Agent, CheckedByServer};
@@ -15,7 +14,7 @@ use crate::request::Request;
 use crate::response::{Response, Value};
 use agent_acl::{Access, Resource};
 use agent_node::Reply;
-use agent_state::{Answer, NodeInfo, Query, Service};
+use agent_state::{NodeInfo, Service, queries};
 
 pub(crate) const ENDPOINTS: &[Endpoint] = &[
     endpoint!(
@@ -84,20 +83,20 @@ async fn top(context: &Context, request: &Request) -> Result<Response, Error> {
 /// Counts nodes and services, with `?global` those of every datacenter that answers.
 async fn usage(context: &Context, request: &Request) -> Result<Response, Error> {
     let params = &request.params;
-    let query = Query::NodeInfos { node: None };
-    let read = Read::new(context, params, &query)?;
-    let found = read.find(context, &query).await?;
-    let headers = read.headers(context, &found, found.index(&query));
-    let mut reply = found.reply(&query).await;
+    let query = queries::node_infos(None);
+    let read = Read::new(context, params, query.query())?;
+    let found = read.find(context, query.query()).await?;
+    let headers = read.headers(context, &found, found.index(query.query()));
+    let mut reply: Reply<Vec<NodeInfo>> = found.reply(query.query()).await.typed()?;
     let headers = headers.filtered(context, reply.filtered);
     reply.last_contact = Duration::ZERO;
     let meta = BodyMeta::of(context, &reply, "leader");
 
-    let Answer::NodeInfos(nodes) = reply.answer else {
-        return Err(unexpected());
-    };
-
-    let mut all = vec![(context.datacenter().to_owned(), nodes, reply.filtered)];
+    let mut all = vec![(
+        context.datacenter().to_owned(),
+        reply.answer,
+        reply.filtered,
+    )];
     let mut missing = Vec::new();
     if params.has("global") {
         for datacenter in context.node().datacenters().await? {
@@ -105,18 +104,10 @@ async fn usage(context: &Context, request: &Request) -> Result<Response, Error> 
                 let remote = context.for_datacenter(&datacenter.name);
                 let nodes = async {
                     remote.authorize_remotely(RemoteCheck::OperatorRead).await?;
-                    reply_now(&remote, params, Query::NodeInfos { node: None }).await
+                    reply_now(&remote, params, query.clone()).await
                 };
                 match nodes.await {
-                    Ok((
-                        Reply {
-                            answer: Answer::NodeInfos(nodes),
-                            filtered,
-                            ..
-                        },
-                        _,
-                    )) => all.push((datacenter.name, nodes, filtered)),
-                    Ok(_) => return Err(unexpected()),
+                    Ok((reply, _)) => all.push((datacenter.name, reply.answer, reply.filtered)),
                     Err(error) => missing.push(format!(
                         "{} is not counted: {}",
                         datacenter.name, error.text

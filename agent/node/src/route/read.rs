@@ -29,7 +29,7 @@ impl<'a> Route<'a> {
             .map(|reply| reply?.typed())
     }
 
-    /// See [`Node::read_untyped`](crate::Node::read_untyped).
+    /// As [`Route::read`], for code that passes on any query.
     pub(crate) fn read_untyped(
         self,
         query: Query,

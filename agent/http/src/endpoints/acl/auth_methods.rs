@@ -1,7 +1,6 @@
 //! `/v1/acl/auth-method` and `/v1/acl/binding-rule`: logins with external identities.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -10,14 +9,15 @@ use uuid::Uuid;
 
 use super::objects::{self, AclObject, Names};
 use super::{READ, WRITE};
-use super::{VariablesView, changed_again, decode_body, read_acl, read_acl_now};
+use super::{VariablesView, changed_again, decode_body};
 use crate::Context;
 use crate::endpoint::{Endpoint, endpoint};
 use crate::error::Error;
 use crate::json::JsonDuration;
 use crate::request::Request;
 use crate::response::Response;
-use agent_state::{AclAnswer, AclBindingRule, AclCommand, AclMethod, AclQuery};
+use agent_state::queries::{self, AclRows, TypedQuery};
+use agent_state::{AclBindingRule, AclCommand, AclMethod};
 use agent_types::duration;
 
 pub(crate) const ENDPOINTS: &[Endpoint] = &[
@@ -103,15 +103,8 @@ impl AclObject for AclMethod {
         MethodView::of(self)
     }
 
-    fn query(name: String) -> AclQuery {
-        AclQuery::Method(name)
-    }
-
-    fn rows(answer: AclAnswer) -> Option<(Vec<Arc<Self>>, Names)> {
-        match answer {
-            AclAnswer::Methods(rows) => Some((rows, Names::new())),
-            _ => None,
-        }
+    fn query(name: String) -> TypedQuery<AclRows<Self>> {
+        queries::acl_method(name)
     }
 
     fn set(method: Box<Self>, cas: u64) -> AclCommand {
@@ -166,9 +159,8 @@ impl MethodBody {
 }
 
 async fn list(context: &Context, request: &Request) -> Result<Response, Error> {
-    let (answer, headers) = read_acl(context, &request.params, AclQuery::Methods).await?;
-    let (found, _) = objects::rows::<AclMethod>(context, answer)?;
-    let views = found.iter().map(|row| MethodView {
+    let (found, headers) = objects::list(context, &request.params, queries::acl_methods()).await?;
+    let views = found.rows.iter().map(|row| MethodView {
         config: None,
         token_name_format: String::new(),
         ..MethodView::of(row)
@@ -191,9 +183,8 @@ async fn create(context: &Context, request: &Request) -> Result<Response, Error>
 
 /// Returns the stored spelling of an auth method's name, which commands require, or `None` if there is no such method.
 async fn stored_name(context: &Context, name: &str) -> Result<Option<String>, Error> {
-    let answer = read_acl_now(context, AclQuery::Method(name.to_owned())).await?;
-    let (found, _) = objects::rows::<AclMethod>(context, answer)?;
-    Ok(found.first().map(|method| method.key()))
+    let found = objects::list_now(context, queries::acl_method(name.to_owned())).await?;
+    Ok(found.rows.first().map(|method| method.key()))
 }
 
 async fn replace(
@@ -220,7 +211,7 @@ const MISSING_NAME: &str = "Missing auth method Name";
 
 async fn get(context: &Context, request: &Request) -> Result<Response, Error> {
     let name = request.name(MISSING_NAME)?;
-    objects::show::<AclMethod>(context, request, AclQuery::Method(name)).await
+    objects::show(context, request, queries::acl_method(name)).await
 }
 
 async fn update(context: &Context, request: &Request) -> Result<Response, Error> {
@@ -294,15 +285,8 @@ impl AclObject for AclBindingRule {
         RuleView::of(self)
     }
 
-    fn query(id: Uuid) -> AclQuery {
-        AclQuery::BindingRule(id)
-    }
-
-    fn rows(answer: AclAnswer) -> Option<(Vec<Arc<Self>>, Names)> {
-        match answer {
-            AclAnswer::BindingRules(rows) => Some((rows, Names::new())),
-            _ => None,
-        }
+    fn query(id: Uuid) -> TypedQuery<AclRows<Self>> {
+        queries::acl_binding_rule(id)
     }
 
     fn set(rule: Box<Self>, cas: u64) -> AclCommand {
@@ -339,10 +323,9 @@ impl RuleBody {
 
 async fn rules(context: &Context, request: &Request) -> Result<Response, Error> {
     let method = request.params.non_empty("authmethod").map(str::to_owned);
-    let query = AclQuery::BindingRules(method);
-    let (answer, headers) = read_acl(context, &request.params, query).await?;
-    let (found, _) = objects::rows::<AclBindingRule>(context, answer)?;
-    let views: Vec<_> = found.iter().map(|row| RuleView::of(row)).collect();
+    let query = queries::acl_binding_rules(method);
+    let (found, headers) = objects::list(context, &request.params, query).await?;
+    let views: Vec<_> = found.rows.iter().map(|row| RuleView::of(row)).collect();
     Ok(headers.add_to(context.json(&request.params, &views)))
 }
 
@@ -359,7 +342,7 @@ async fn create_rule(context: &Context, request: &Request) -> Result<Response, E
 
 async fn get_rule(context: &Context, request: &Request) -> Result<Response, Error> {
     let id = objects::id_in_path::<AclBindingRule>(request.rest())?;
-    objects::show::<AclBindingRule>(context, request, AclQuery::BindingRule(id)).await
+    objects::show(context, request, queries::acl_binding_rule(id)).await
 }
 
 async fn update_rule(context: &Context, request: &Request) -> Result<Response, Error> {

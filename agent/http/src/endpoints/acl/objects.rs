@@ -6,21 +6,23 @@ use hyper::StatusCode;
 use serde::Serialize;
 use uuid::Uuid;
 
-use super::{LinkBody, change, changed_again, parse_id, read_acl, read_acl_now};
+use super::{LinkBody, change, changed_again, parse_id};
 use crate::Context;
-use crate::endpoints::catalog::unexpected;
+use crate::blocking::{Headers, read};
 use crate::error::Error;
-use crate::request::Request;
+use crate::request::{Params, Request};
 use crate::response::Response;
+use agent_node::ReadOptions;
+use agent_state::AclCommand;
 /// Names of referenced objects, by id; empty for types without references.
 pub(super) use agent_state::AclNames as Names;
-use agent_state::{AclAnswer, AclCommand, AclQuery};
+use agent_state::queries::{AclRow, AclRows, TypedQuery};
 
 /// Maximum number of attempts when an object is modified concurrently.
 const TRIES: u32 = 8;
 
 /// A type of ACL object: token, policy, role, auth method or binding rule.
-pub(super) trait AclObject: Clone {
+pub(super) trait AclObject: AclRow + Clone {
     /// The type's name in error messages.
     const NOUN: &'static str;
 
@@ -36,9 +38,7 @@ pub(super) trait AclObject: Clone {
     fn modify_index(&self) -> u64;
     fn view<'a>(&'a self, names: &'a Names) -> Self::View<'a>;
 
-    fn query(key: Self::Key) -> AclQuery;
-    /// The objects in an answer; `None` if it contains another type.
-    fn rows(answer: AclAnswer) -> Option<(Vec<Arc<Self>>, Names)>;
+    fn query(key: Self::Key) -> TypedQuery<AclRows<Self>>;
     fn set(row: Box<Self>, cas: u64) -> AclCommand;
 
     /// The IDs of the policies and roles that the object links to.
@@ -65,26 +65,36 @@ pub(super) trait AclObject: Clone {
 
 /// An ACL object type that other objects can reference by ID or by name.
 pub(super) trait NamedAclObject: AclObject<Key = Uuid> {
-    fn query_named(name: String) -> AclQuery;
+    fn query_named(name: String) -> TypedQuery<AclRows<Self>>;
 }
 
-/// The objects in an answer that have not expired.
-pub(super) fn rows<K: AclObject>(
+/// Reads the objects that have not expired, with the request's consistency mode and `?index=`.
+pub(super) async fn list<K: AclObject>(
     context: &Context,
-    answer: AclAnswer,
-) -> Result<(Vec<Arc<K>>, Names), Error> {
-    let (mut rows, names) = K::rows(answer).ok_or_else(unexpected)?;
-    rows.retain(|row| !row.is_over(context.unix_ms()));
-    Ok((rows, names))
+    params: &Params,
+    query: TypedQuery<AclRows<K>>,
+) -> Result<(AclRows<K>, Headers), Error> {
+    let (found, headers) = read(context, params, &query).await?;
+    Ok((unexpired(context, found), headers))
 }
 
-/// The only object in an answer.
-pub(super) fn only<K: AclObject>(
+/// Reads the objects that have not expired from the leader, in order to change them.
+pub(super) async fn list_now<K: AclObject>(
     context: &Context,
-    answer: AclAnswer,
-) -> Result<(Arc<K>, Names), Error> {
-    let (mut rows, names) = rows(context, answer)?;
-    Ok((rows.pop().ok_or_else(K::missing)?, names))
+    query: TypedQuery<AclRows<K>>,
+) -> Result<AclRows<K>, Error> {
+    let reply = context.node().read(query, ReadOptions::default()).await?;
+    Ok(unexpired(context, reply.answer))
+}
+
+fn unexpired<K: AclObject>(context: &Context, mut found: AclRows<K>) -> AclRows<K> {
+    found.rows.retain(|row| !row.is_over(context.unix_ms()));
+    found
+}
+
+/// The only object in a result.
+pub(super) fn only<K: AclObject>(mut found: AclRows<K>) -> Result<(Arc<K>, Names), Error> {
+    Ok((found.rows.pop().ok_or_else(K::missing)?, found.names))
 }
 
 /// Reads the current object from the leader.
@@ -92,7 +102,7 @@ pub(super) async fn find<K: AclObject>(
     context: &Context,
     key: K::Key,
 ) -> Result<(Arc<K>, Names), Error> {
-    only(context, read_acl_now(context, K::query(key)).await?)
+    only(list_now(context, K::query(key)).await?)
 }
 
 /// Like [`find`], but a missing object gives the error "Cannot find ... to delete".
@@ -114,10 +124,10 @@ pub(super) async fn find_to_delete<K: AclObject>(
 pub(super) async fn show<K: AclObject>(
     context: &Context,
     request: &Request,
-    query: AclQuery,
+    query: TypedQuery<AclRows<K>>,
 ) -> Result<Response, Error> {
-    let (answer, headers) = read_acl(context, &request.params, query).await?;
-    let (row, names) = only::<K>(context, answer)?;
+    let (found, headers) = list(context, &request.params, query).await?;
+    let (row, names) = only(found)?;
     Ok(headers.add_to(context.json(&request.params, &row.view(&names))))
 }
 
@@ -236,8 +246,8 @@ pub(super) async fn ids_of<K: NamedAclObject>(
 }
 
 async fn id_of<K: NamedAclObject>(context: &Context, name: String) -> Result<Uuid, Error> {
-    let answer = read_acl_now(context, K::query_named(name.clone())).await?;
-    match rows::<K>(context, answer)?.0.pop() {
+    let mut found = list_now(context, K::query_named(name.clone())).await?;
+    match found.rows.pop() {
         Some(row) => Ok(row.key()),
         None => Err(Error::internal(format!(
             "No such ACL {} with name {name:?}",

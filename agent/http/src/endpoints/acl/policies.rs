@@ -1,20 +1,19 @@
 //! `/v1/acl/policy` and `/v1/acl/policies`.
 
-use std::sync::Arc;
-
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::objects::{self, AclObject, NamedAclObject, Names};
 use super::{READ, WRITE};
-use super::{changed_again, decode_body, hash_of_policy, read_acl};
+use super::{changed_again, decode_body, hash_of_policy};
 use crate::Context;
 use crate::endpoint::{Datacenter, Endpoint, endpoint};
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::{Response, Value};
 use agent_acl::Rules;
-use agent_state::{AclAnswer, AclCommand, AclPolicy, AclQuery};
+use agent_state::queries::{self, AclRows, TypedQuery};
+use agent_state::{AclCommand, AclPolicy};
 
 pub(crate) const ENDPOINTS: &[Endpoint] = &[
     endpoint!(GET, "/v1/acl/policies", READ, list)
@@ -97,15 +96,8 @@ impl AclObject for AclPolicy {
         PolicyView::of(self)
     }
 
-    fn query(id: Uuid) -> AclQuery {
-        AclQuery::Policy(id)
-    }
-
-    fn rows(answer: AclAnswer) -> Option<(Vec<Arc<Self>>, Names)> {
-        match answer {
-            AclAnswer::Policies(rows) => Some((rows, Names::new())),
-            _ => None,
-        }
+    fn query(id: Uuid) -> TypedQuery<AclRows<Self>> {
+        queries::acl_policy(id)
     }
 
     fn set(policy: Box<Self>, cas: u64) -> AclCommand {
@@ -114,8 +106,8 @@ impl AclObject for AclPolicy {
 }
 
 impl NamedAclObject for AclPolicy {
-    fn query_named(name: String) -> AclQuery {
-        AclQuery::PolicyNamed(name)
+    fn query_named(name: String) -> TypedQuery<AclRows<Self>> {
+        queries::acl_policy_named(name)
     }
 }
 
@@ -143,10 +135,10 @@ impl Body {
 }
 
 async fn list(context: &Context, request: &Request) -> Result<Response, Error> {
-    let (answer, headers) = read_acl(context, &request.params, AclQuery::Policies).await?;
-    let (mut found, _) = objects::rows::<AclPolicy>(context, answer)?;
-    found.sort_by_cached_key(|row| row.name.to_lowercase());
-    let views = found.iter().map(|row| PolicyView {
+    let (mut found, headers) =
+        objects::list(context, &request.params, queries::acl_policies()).await?;
+    found.rows.sort_by_cached_key(|row| row.name.to_lowercase());
+    let views = found.rows.iter().map(|row| PolicyView {
         rules: None,
         ..PolicyView::of(row)
     });
@@ -195,7 +187,7 @@ fn with_warning(mut response: Response, policy: &AclPolicy) -> Response {
 
 async fn get(context: &Context, request: &Request) -> Result<Response, Error> {
     let id = objects::id_in_path::<AclPolicy>(request.rest())?;
-    objects::show::<AclPolicy>(context, request, AclQuery::Policy(id)).await
+    objects::show(context, request, queries::acl_policy(id)).await
 }
 
 async fn update(context: &Context, request: &Request) -> Result<Response, Error> {

@@ -3,7 +3,6 @@
 use serde::Serialize;
 use uuid::Uuid;
 
-use super::{AclAnswer, AclQuery, read_acl_now};
 use crate::Context;
 use crate::endpoint::Permission::Public;
 use crate::endpoint::{Endpoint, Limit, endpoint};
@@ -12,6 +11,8 @@ use crate::error::Error;
 use crate::request::Request;
 use crate::response::Response;
 use agent_acl::replication::ReplicationStatus;
+use agent_node::ReadOptions;
+use agent_state::queries;
 
 pub(crate) const ENDPOINTS: &[Endpoint] = &[endpoint!(GET, "/v1/acl/replication", Public, show)
     .needs_acls()
@@ -90,8 +91,10 @@ pub(super) async fn owner(context: &Context, accessor: Uuid) -> Result<Option<Co
     if context.is_of_primary() {
         return Ok(None);
     }
-    match read_acl_now(context, AclQuery::Token(accessor)).await? {
-        AclAnswer::Tokens(rows, _) if rows.iter().any(|row| row.local) => Ok(None),
-        _ => primary(context).await,
+    let query = queries::acl_token(accessor);
+    let reply = context.node().read(query, ReadOptions::default()).await?;
+    if reply.answer.rows.iter().any(|row| row.local) {
+        return Ok(None);
     }
+    primary(context).await
 }

@@ -1,14 +1,12 @@
 //! `/v1/acl/role` and `/v1/acl/roles`.
 
-use std::sync::Arc;
-
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::objects::{self, AclObject, NamedAclObject, Names};
 use super::{
     GrantsBody, GrantsView, LinkBody, NodeBody, ServiceBody, TemplatedBody, changed_again,
-    decode_body, hash_of_role, parse_id, read_acl,
+    decode_body, hash_of_role, parse_id,
 };
 use super::{READ, WRITE};
 use crate::Context;
@@ -16,7 +14,8 @@ use crate::endpoint::{Datacenter, Endpoint, endpoint};
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::Response;
-use agent_state::{AclAnswer, AclCommand, AclQuery, AclRole};
+use agent_state::queries::{self, AclRows, TypedQuery};
+use agent_state::{AclCommand, AclRole};
 
 pub(crate) const ENDPOINTS: &[Endpoint] = &[
     endpoint!(GET, "/v1/acl/roles", READ, list)
@@ -91,15 +90,8 @@ impl AclObject for AclRole {
         RoleView::of(self, names)
     }
 
-    fn query(id: Uuid) -> AclQuery {
-        AclQuery::Role(id)
-    }
-
-    fn rows(answer: AclAnswer) -> Option<(Vec<Arc<Self>>, Names)> {
-        match answer {
-            AclAnswer::Roles(rows, names) => Some((rows, names)),
-            _ => None,
-        }
+    fn query(id: Uuid) -> TypedQuery<AclRows<Self>> {
+        queries::acl_role(id)
     }
 
     fn set(role: Box<Self>, cas: u64) -> AclCommand {
@@ -116,8 +108,8 @@ impl AclObject for AclRole {
 }
 
 impl NamedAclObject for AclRole {
-    fn query_named(name: String) -> AclQuery {
-        AclQuery::RoleNamed(name)
+    fn query_named(name: String) -> TypedQuery<AclRows<Self>> {
+        queries::acl_role_named(name)
     }
 }
 
@@ -154,10 +146,14 @@ impl Body {
 async fn list(context: &Context, request: &Request) -> Result<Response, Error> {
     let policy = request.params.non_empty("policy");
     let policy = policy.map(|id| parse_id(id, "policy ID")).transpose()?;
-    let (answer, headers) = read_acl(context, &request.params, AclQuery::Roles(policy)).await?;
-    let (mut found, names) = objects::rows::<AclRole>(context, answer)?;
-    found.sort_by_cached_key(|row| row.name.to_lowercase());
-    let views: Vec<_> = found.iter().map(|row| RoleView::of(row, &names)).collect();
+    let (mut found, headers) =
+        objects::list(context, &request.params, queries::acl_roles(policy)).await?;
+    found.rows.sort_by_cached_key(|row| row.name.to_lowercase());
+    let views: Vec<_> = found
+        .rows
+        .iter()
+        .map(|row| RoleView::of(row, &found.names))
+        .collect();
     Ok(headers.add_to(context.json(&request.params, &views)))
 }
 
@@ -171,7 +167,7 @@ async fn create(context: &Context, request: &Request) -> Result<Response, Error>
 
 async fn get(context: &Context, request: &Request) -> Result<Response, Error> {
     let id = objects::id_in_path::<AclRole>(request.rest())?;
-    objects::show::<AclRole>(context, request, AclQuery::Role(id)).await
+    objects::show(context, request, queries::acl_role(id)).await
 }
 
 async fn update(context: &Context, request: &Request) -> Result<Response, Error> {

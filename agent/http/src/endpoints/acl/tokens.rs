@@ -13,7 +13,7 @@ use super::roles::RoleView;
 use super::templates::synthetic_policies;
 use super::{
     GrantsBody, GrantsView, IGNORED_FIELDS, Link, LinkBody, NodeBody, ServiceBody, TemplatedBody,
-    change, changed_again, decode_body, hash, links, parse_id, read_acl, read_acl_now, replication,
+    change, changed_again, decode_body, hash, links, parse_id, replication,
 };
 use super::{READ, WRITE};
 use crate::Context;
@@ -25,9 +25,10 @@ use crate::error::{Error, wrong_method};
 use crate::json::{self, JsonDuration};
 use crate::request::Request;
 use crate::response::Response;
+use agent_state::queries::{self, AclRows, TypedQuery};
 use agent_state::{
-    ANONYMOUS_ACCESSOR, ANONYMOUS_SECRET, AclAnswer, AclCommand, AclGrants, AclPolicy, AclQuery,
-    AclRole, AclToken, GLOBAL_MANAGEMENT, TokenFilter,
+    ANONYMOUS_ACCESSOR, ANONYMOUS_SECRET, AclCommand, AclGrants, AclPolicy, AclRole, AclToken,
+    GLOBAL_MANAGEMENT, TokenFilter,
 };
 
 pub(crate) const ENDPOINTS: &[Endpoint] = &[
@@ -126,12 +127,8 @@ impl AclObject for AclToken {
         TokenView::of(self, names)
     }
 
-    fn query(accessor: Uuid) -> AclQuery {
-        AclQuery::Token(accessor)
-    }
-
-    fn rows(answer: AclAnswer) -> Option<(Vec<Arc<Self>>, Names)> {
-        answer.into_tokens()
+    fn query(accessor: Uuid) -> TypedQuery<AclRows<Self>> {
+        queries::acl_token(accessor)
     }
 
     fn set(token: Box<Self>, cas: u64) -> AclCommand {
@@ -317,9 +314,12 @@ async fn list(context: &Context, request: &Request) -> Result<Response, Error> {
 
     let primary = replication::token_source(context).await;
     let context = primary.as_ref().unwrap_or(context);
-    let (answer, headers) = read_acl(context, params, AclQuery::Tokens(filter)).await?;
-    let (found, names) = objects::rows::<AclToken>(context, answer)?;
-    let views: Vec<_> = found.iter().map(|row| TokenView::of(row, &names)).collect();
+    let (found, headers) = objects::list(context, params, queries::acl_tokens(filter)).await?;
+    let views: Vec<_> = found
+        .rows
+        .iter()
+        .map(|row| TokenView::of(row, &found.names))
+        .collect();
     Ok(headers.add_to(context.json(params, &views)))
 }
 
@@ -353,13 +353,17 @@ async fn create(context: &Context, request: &Request) -> Result<Response, Error>
 }
 
 async fn own(context: &Context, request: &Request) -> Result<Response, Error> {
-    let query = AclQuery::SecretToken(context.node().secret());
+    let query = queries::acl_token_with_secret(context.node().secret());
     show(context, request, query).await
 }
 
-async fn show(context: &Context, request: &Request, query: AclQuery) -> Result<Response, Error> {
-    let is_anonymous = query == AclQuery::Token(ANONYMOUS_ACCESSOR)
-        || query == AclQuery::SecretToken(ANONYMOUS_SECRET.to_owned());
+async fn show(
+    context: &Context,
+    request: &Request,
+    query: TypedQuery<AclRows<AclToken>>,
+) -> Result<Response, Error> {
+    let is_anonymous = query == queries::acl_token(ANONYMOUS_ACCESSOR)
+        || query == queries::acl_token_with_secret(ANONYMOUS_SECRET.to_owned());
     let here = show_stored(context, request, query.clone()).await;
     // Read the anonymous token from the primary even if it was found here. Every datacenter stores one, including those that use
     // the primary's.
@@ -374,10 +378,10 @@ async fn show(context: &Context, request: &Request, query: AclQuery) -> Result<R
 async fn show_stored(
     context: &Context,
     request: &Request,
-    query: AclQuery,
+    query: TypedQuery<AclRows<AclToken>>,
 ) -> Result<Response, Error> {
-    let (answer, headers) = read_acl(context, &request.params, query).await?;
-    let (row, names) = objects::only::<AclToken>(context, answer)?;
+    let (found, headers) = objects::list(context, &request.params, query).await?;
+    let (row, names) = objects::only(found)?;
     if request.params.has("expanded") {
         return expanded(context, request, &row, &names, headers).await;
     }
@@ -393,9 +397,8 @@ async fn expanded(
 ) -> Result<Response, Error> {
     let mut all_roles: Vec<(Arc<AclRole>, Names)> = Vec::new();
     for id in &row.roles {
-        let (found, names) =
-            objects::rows::<AclRole>(context, read_acl_now(context, AclQuery::Role(*id)).await?)?;
-        all_roles.extend(found.into_iter().map(|role| (role, names.clone())));
+        let AclRows { rows, names } = objects::list_now(context, queries::acl_role(*id)).await?;
+        all_roles.extend(rows.into_iter().map(|role| (role, names.clone())));
     }
 
     let of_roles = all_roles.iter().flat_map(|(role, _)| &role.grants.policies);
@@ -410,8 +413,8 @@ async fn expanded(
     wanted.dedup();
     let mut all_policies: Vec<Arc<AclPolicy>> = Vec::new();
     for id in wanted {
-        let found = read_acl_now(context, AclQuery::Policy(id)).await?;
-        all_policies.extend(objects::rows::<AclPolicy>(context, found)?.0);
+        let found = objects::list_now(context, queries::acl_policy(id)).await?;
+        all_policies.extend(found.rows);
     }
 
     let grants = all_roles
@@ -450,7 +453,7 @@ async fn get(context: &Context, request: &Request) -> Result<Response, Error> {
         return Ok(wrong_method("GET", &["PUT"]));
     }
     let accessor = accessor_in_path(request)?;
-    show(context, request, AclQuery::Token(accessor)).await
+    show(context, request, queries::acl_token(accessor)).await
 }
 
 async fn update(context: &Context, request: &Request) -> Result<Response, Error> {

@@ -10,8 +10,8 @@ use crate::error::Error;
 use agent_node::ReadOptions;
 use agent_state::name::fold;
 use agent_state::{
-    Answer, CatalogVerb, Check, Command, Node, Outcome, Query, Refusal, Register, SERF_HEALTH,
-    TxnOp, TxnResult,
+    CatalogVerb, Check, Command, Node, Outcome, Refusal, Register, SERF_HEALTH, TxnOp, TxnResult,
+    queries,
 };
 
 /// Applies a [`Command::Register`].
@@ -29,9 +29,7 @@ pub(super) async fn register(context: &Context, command: Command) -> Result<(), 
         Some(rows),
     ) = (&outcome, with_id)
     {
-        outcome = Box::pin(replace_id(context, *rows))
-            .await?
-            .unwrap_or(outcome);
+        outcome = replace_id(context, *rows).await?.unwrap_or(outcome);
     }
     match outcome {
         Outcome::Error { .. } | Outcome::TxnFailed(_) => Err(Error::internal(outcome.to_string())),
@@ -61,7 +59,7 @@ pub(crate) async fn transact(context: &Context, ops: Vec<TxnOp>) -> Result<Outco
     for (position, mut op) in ops.into_iter().enumerate() {
         if let TxnOp::Node { verb, node } = &mut op
             && errors.iter().any(|error| error.op_index == position)
-            && let Some(removal) = Box::pin(id_removal(context, *verb, node)).await?
+            && let Some(removal) = id_removal(context, *verb, node).await?
         {
             repeated.push(removal);
             freed.insert(fold(&node.node).into_owned());
@@ -98,17 +96,12 @@ async fn id_removal(
     verb: CatalogVerb,
     node: &Node,
 ) -> Result<Option<TxnOp>, Error> {
-    let query = Query::NodeInfos {
-        node: Some(node.node.clone()),
-    };
-    let Answer::NodeInfos(found) = context
+    let query = queries::node_infos(Some(node.node.clone()));
+    let found = context
         .node()
-        .read_untyped(query, ReadOptions::default())
+        .read(query, ReadOptions::default())
         .await?
-        .answer
-    else {
-        return Ok(None);
-    };
+        .answer;
 
     let replaced = found.first().filter(|old| {
         old.node.id != node.id

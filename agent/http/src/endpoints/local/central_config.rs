@@ -10,11 +10,11 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use crate::Context;
-use agent_node::{CacheControl, Error, Found, ReadOptions};
+use agent_node::{CacheControl, Error, Found, ReadOptions, Reply};
 use agent_state::entries::chain::EntryLookup;
 use agent_state::entries::{self, central_config};
 use agent_state::name::fold;
-use agent_state::{Answer, ConfigEntry, Query, Service};
+use agent_state::{ConfigEntry, Query, Service, queries};
 
 /// Timeout for reading from the servers. After it, the registration is shown unmerged.
 const READ_TIME_MAX: Duration = Duration::from_secs(2);
@@ -69,7 +69,7 @@ impl CentralConfig {
                 pending::<()>().await;
             }
         };
-        Self::read(context, vec![Query::Entries { kind }], until_outage).await
+        Self::read(context, vec![queries::entries(kind).into()], until_outage).await
     }
 
     /// Runs the given queries and the query for `proxy-defaults`. `give_up` is polled only if the agent must ask a server.
@@ -98,11 +98,11 @@ impl CentralConfig {
         central.has_failed = found.is_none();
         for (query, found) in queries.into_iter().zip(found.unwrap_or_default()) {
             let Some(found) = found else { continue };
-            let reply = found.reply(&query).await;
-            if let Answer::Entries(entries) = reply.answer {
-                for entry in entries {
-                    central.entries.insert(key(&entry.kind, &entry.name), entry);
-                }
+            // On the wire, the answer to a query for one entry is a list too.
+            let reply: Result<Reply<Vec<Arc<ConfigEntry>>>, _> = found.reply(&query).await.typed();
+            let Ok(reply) = reply else { continue };
+            for entry in reply.answer {
+                central.entries.insert(key(&entry.kind, &entry.name), entry);
             }
             central.asked.push((query, reply.index));
         }
@@ -163,9 +163,7 @@ fn key(kind: &str, name: &str) -> (String, String) {
 }
 
 fn entry(kind: &str, name: &str) -> Query {
-    let kind = kind.to_owned();
-    let name = name.to_owned();
-    Query::Entry { kind, name }
+    queries::entry(kind.to_owned(), name.to_owned()).into()
 }
 
 /// The `Proxy` object of a proxy or gateway.

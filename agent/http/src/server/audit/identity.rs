@@ -11,7 +11,7 @@ use uuid::Uuid;
 use agent_acl::Permissions;
 use agent_log::audit::timestamp;
 use agent_node::{Error, Node, ReadOptions};
-use agent_state::{ANONYMOUS_SECRET, AclQuery, Answer, Query};
+use agent_state::{ANONYMOUS_SECRET, queries};
 
 /// How long the description of a token is cached.
 const TTL: Duration = Duration::from_secs(60);
@@ -88,15 +88,11 @@ impl Identities {
 
         // Cache a placeholder first, so that a burst of requests reads the token only once.
         self.keep(accessor, auth.clone());
-        let query = Query::Acl(AclQuery::SecretToken(node.secret()));
+        let query = queries::acl_token_with_secret(node.secret());
         let reply = node
-            .read_untyped(query, ReadOptions::stale_after(0, Duration::ZERO))
+            .read(query, ReadOptions::stale_after(0, Duration::ZERO))
             .await;
-        if let Ok(Answer::Acl(answer)) = reply.map(|reply| reply.answer)
-            && let Some(token) = answer
-                .into_tokens()
-                .and_then(|(mut tokens, _)| tokens.pop())
-        {
+        if let Some(token) = reply.ok().and_then(|mut reply| reply.answer.rows.pop()) {
             auth["description"] = super::redact::text(&token.description, &token.secret).into();
             // The anonymous token has no creation time.
             if token.created_ms > 0 {

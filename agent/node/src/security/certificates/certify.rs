@@ -28,9 +28,11 @@ pub(crate) async fn answer(node: &Node, request: Request) -> Result<Answer, Erro
     match request {
         Request::Read(Query::CaRoots, _) => {
             let reply = node
-                .read_untyped(Query::CaRoots, ReadOptions::default())
+                .read(queries::ca_roots(), ReadOptions::default())
                 .await?;
-            Ok(Answer::Read(Box::new(reply)))
+            Ok(Answer::Read(Box::new(
+                reply.map(agent_state::Answer::CaRoots),
+            )))
         }
         Request::SignLeaf(csr) if matches!(ca::subject_of(&csr), Some(ca::Subject::Agent(_))) => {
             node.route().call_leader(Request::SignLeaf(csr)).await
