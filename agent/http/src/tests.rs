@@ -17,6 +17,7 @@ use uuid::Uuid;
 use crate::{Build, Parts, Process, Server, Settings};
 use agent_config::testing::load_text;
 use agent_state::{Command, Feature, Outcome, Query, SERF_HEALTH, Stamped, Store};
+use agent_test_cluster::{HANG, settle, until};
 
 mod acl;
 mod agent;
@@ -36,7 +37,6 @@ mod kv;
 mod local;
 mod malformed;
 mod mesh;
-mod network;
 mod pages;
 mod parameters;
 mod permissions;
@@ -53,10 +53,7 @@ mod unchanged;
 mod unsupported;
 
 use test_response::TestResponse;
-use test_server::{TestServer, settle, until};
-
-/// Time on the paused clock that ends a hanging test. It is shorter than the default wait of a blocking query.
-const HANG: Duration = Duration::from_secs(120);
+use test_server::TestServer;
 
 const SECOND: Duration = Duration::from_secs(1);
 

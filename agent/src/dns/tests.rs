@@ -25,7 +25,7 @@ use agent_state::{
     Mesh, Node as NodeRow, Outcome, PreparedQuery, PreparedQueryCommand, Register, Service,
     ServicePort, Weights, queries,
 };
-use agent_test_cluster::{Network, ip_of, start_node, until, until_ready};
+use agent_test_cluster::{Network, ip_of, start_node, until, until_log_rests, until_ready};
 
 mod addresses;
 mod datacenters;
@@ -228,6 +228,7 @@ impl TwoServers {
         let follower = start_node(&network, 2, json!({"bootstrap": false})).await;
         follower.join(&ip_of(1).to_string()).await.unwrap();
         until_ready(&follower).await;
+        until_log_rests(&leader.node).await;
         Self {
             network,
             leader,

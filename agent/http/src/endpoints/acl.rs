@@ -13,7 +13,7 @@ use crate::blocking::check_scope;
 use crate::endpoint::{Datacenter, Endpoint, Permission};
 use crate::error::Error;
 use crate::json;
-use crate::request::{Params, Request};
+use crate::request::Request;
 use crate::response::Response;
 use agent_acl::{Access, Resource};
 use agent_state::{

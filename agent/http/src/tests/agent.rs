@@ -34,7 +34,7 @@ impl TestServer {
     async fn add_non_voter(&self) -> Self {
         let other = self.add_agent(2, json!({})).await;
         until("b is a peer", async || self.raft_servers().await == 2).await;
-        self.until_log_rests().await;
+        agent_test_cluster::until_log_rests(&self.node).await;
         other
     }
 }

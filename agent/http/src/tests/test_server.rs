@@ -1,26 +1,19 @@
 //! Starts real nodes with their HTTP API in the test's process.
-//!
-//! Disk and network are in memory, random numbers have a seed, and the clock is paused: it advances only while every task
-//! waits. So a test never waits in real time, and the speed of the machine changes no result.
+//! See [`agent_test_cluster`].
 
 use std::net::IpAddr;
 
-use agent_env::{Clock, Env, MemoryDisk, SeededRandom};
 use agent_node::Node;
+use agent_test_cluster::{
+    Network, environment, ip_of, merged, start_node, until_log_rests, until_ready,
+};
 use futures::future::{BoxFuture, Shared};
 use tokio_util::sync::CancellationToken;
 
-use super::network::Network;
 use super::*;
 
 /// The secret of the management token.
 const MANAGEMENT: &str = "00000000-0000-0000-0000-00000000ac11";
-
-/// The wall-clock time at which each agent starts.
-const START_UNIX_MS: u64 = 1_800_000_000_000;
-
-/// A pause of the log that is longer than any between two steps of the leader.
-const REST: Duration = Duration::from_millis(50);
 
 const HTTP_PORT: u16 = 8500;
 
@@ -96,8 +89,8 @@ impl TestServer {
     pub(super) async fn add_voter(&self, number: u8) -> Self {
         let config = json!({"performance": {"rpc_hold_timeout": "1s"}});
         let other = self.add_agent(number, config).await;
-        other.until_ready().await;
-        self.until_log_rests().await;
+        until_ready(&other.node).await;
+        until_log_rests(&self.node).await;
         other
     }
 
@@ -105,7 +98,7 @@ impl TestServer {
     pub(super) async fn add_client(&self, number: u8, config: Value) -> Self {
         let config = merged(json!({"server": false}), config);
         let client = self.add_agent(number, config).await;
-        client.until_ready().await;
+        until_ready(&client.node).await;
         client
     }
 
@@ -131,10 +124,10 @@ impl TestServer {
             tags,
             ..agent_gossip::Settings::lan("old".into(), id, address, "/snapshot".into())
         };
-        let env = environment(&self.network, address.ip(), 9);
+        let env = environment(&self.network, 9);
         let old = agent_gossip::start(env, settings).await.unwrap();
         self.put("/v1/agent/join/127.0.0.9", "").await.is(200, "");
-        self.until_log_rests().await;
+        until_log_rests(&self.node).await;
         old
     }
 
@@ -144,25 +137,11 @@ impl TestServer {
         config: Value,
         edit: impl FnOnce(&mut Settings),
     ) -> Self {
-        let ip = IpAddr::from([127, 0, 0, number]);
-        let defaults = json!({
-            "node_name": char::from(b'a' + number - 1),
-            "node_id": Uuid::from_u128(number.into()),
-            "bind_addr": ip,
-            "data_dir": "/data",
-            "server": true,
-            "bootstrap": true,
-        });
-        let config = merged(defaults, config);
-        let is_leader = config["bootstrap"] == true;
+        let ip = ip_of(number);
         let token = config["acl"]["tokens"]["initial_management"].as_str();
         let token = token.unwrap_or_default().to_owned();
-        let config = load_text("test.json", &config.to_string()).unwrap().config;
-
-        let env = environment(&network, ip, number);
-        let runtime = tokio::runtime::Handle::current();
-        let node = agent_node::start(env.clone(), config, runtime).await;
-        let node = node.unwrap();
+        let node = start_node(&network, number, config).await;
+        let env = node.env().clone();
         let mut settings = Settings::new(node.config(), node.id(), BUILD);
         edit(&mut settings);
 
@@ -178,7 +157,7 @@ impl TestServer {
             shutdown: shutdown.clone(),
         });
         let served = tokio::spawn(server.serve(listener));
-        let agent = Self {
+        Self {
             node,
             process,
             shutdown,
@@ -186,27 +165,12 @@ impl TestServer {
             token,
             network,
             ip,
-        };
-        if is_leader {
-            agent.until_ready().await;
-            agent.until_log_rests().await;
         }
-        agent
     }
 
     async fn until_ready(&self) {
         let health = self.node.own_health();
         until("the agent is ready", async || health.not_ready().is_none()).await;
-    }
-
-    /// Waits until the leader has written what a new cluster or a new member needs.
-    pub(super) async fn until_log_rests(&self) {
-        let rests = async || {
-            let index = self.last_index();
-            sleep(REST).await;
-            self.last_index() == index
-        };
-        until("the log rests", rests).await;
     }
 
     /// Delays everything that this agent sends to other agents from now on.
@@ -253,48 +217,6 @@ impl TestServer {
     fn gauge(&self, name: &str) -> u64 {
         let gauges = self.node.gauges();
         gauges.iter().find(|gauge| gauge.0 == name).unwrap().1 as u64
-    }
-}
-
-/// Returns when every task waits, because the paused clock advances only then.
-pub(super) async fn settle() {
-    sleep(Duration::from_millis(1)).await;
-}
-
-/// Lets time pass until a condition holds.
-pub(super) async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    let begun = Instant::now();
-    while !holds().await {
-        assert!(begun.elapsed() < HANG, "never: {what}");
-        sleep(Duration::from_millis(1) + begun.elapsed() / 4).await;
-    }
-}
-
-/// Replaces the top-level keys of `defaults` that `config` has.
-fn merged(mut defaults: Value, config: Value) -> Value {
-    for (key, value) in config.as_object().unwrap() {
-        defaults[key] = value.clone();
-    }
-    defaults
-}
-
-fn environment(network: &Arc<Network>, ip: IpAddr, number: u8) -> Env {
-    Env {
-        clock: Arc::new(PausedClock(Instant::now())),
-        net: network.host(ip),
-        disk: Arc::new(MemoryDisk::new()),
-        random: Arc::new(SeededRandom::new(number.into())),
-        threads: agent_env::Threads::default(),
-        process_id: number.into(),
-    }
-}
-
-/// A wall clock that advances with the runtime's clock.
-struct PausedClock(Instant);
-
-impl Clock for PausedClock {
-    fn unix_ms(&self) -> u64 {
-        START_UNIX_MS + self.0.elapsed().as_millis() as u64
     }
 }
 

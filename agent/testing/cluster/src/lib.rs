@@ -25,7 +25,10 @@ pub use network::Network;
 pub const HANG: Duration = Duration::from_secs(120);
 
 /// The wall-clock time at which each node starts.
-pub const START_UNIX_MS: u64 = 1_800_000_000_000;
+const START_UNIX_MS: u64 = 1_800_000_000_000;
+
+/// A pause of the log that is longer than any between two steps of the leader.
+const REST: Duration = Duration::from_millis(50);
 
 /// Starts the node `a` on 127.0.0.1 for the number 1, `b` on 127.0.0.2, and so on. Unless `config` says otherwise, the node is a
 /// server that bootstraps a new cluster. Such a server is ready when this function returns.
@@ -48,6 +51,7 @@ pub async fn start_node(network: &Arc<Network>, number: u8, config: Value) -> No
         .unwrap();
     if is_leader {
         until_ready(&node).await;
+        until_log_rests(&node).await;
     }
     node
 }
@@ -77,11 +81,29 @@ pub fn merged(mut defaults: Value, config: Value) -> Value {
     defaults
 }
 
-/// Waits until the node is ready, and a new leader has written its first entries.
+/// Waits until the node is ready to serve.
 pub async fn until_ready(node: &Node) {
     let health = node.own_health();
     until("the agent is ready", async || health.not_ready().is_none()).await;
     settle().await;
+}
+
+/// Waits until the leader has written all that it writes on its own, such as the catalog rows of a new member.
+pub async fn until_log_rests(leader: &Node) {
+    let last_index = || {
+        let gauges = leader.gauges();
+        gauges
+            .iter()
+            .find(|gauge| gauge.0 == "raft.last_index")
+            .unwrap()
+            .1
+    };
+    until("the log rests", async || {
+        let before = last_index();
+        sleep(REST).await;
+        last_index() == before
+    })
+    .await;
 }
 
 /// Lets time pass until a condition holds.
