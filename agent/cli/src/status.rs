@@ -5,19 +5,17 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use hyper::StatusCode;
-use serde::Deserialize;
+use serde::Deserialize as _;
 use serde_json::Value;
 
 use super::api::ApiFlags;
 use super::help::CONNECTION;
 use super::{CommandResult, Failure, Io};
 use agent_client::{Client, Error, api};
-use agent_raft::recovery::LostServer;
-use agent_rpc::StateUsage;
-use agent_types::access::Access;
 use agent_types::colour::{Palette, Tone};
-use agent_types::diagnosis::{self, CatalogHealth, Problem, Severity, Step, Survivor};
+use agent_types::diagnosis::{self, Diagnosis, Event, Severity, Step};
 use agent_types::table::{self, Cell, toned};
+use agent_types::usage::StateUsage;
 use agent_types::{duration, size};
 
 /// Exit code if there is a critical problem.
@@ -25,9 +23,6 @@ const CRITICAL: u8 = 2;
 
 /// Exit code if there are only warnings.
 const WARNING: u8 = 3;
-
-/// An unhealthy server stops counting as alive when it has not responded to the leader for this long.
-const CONTACT_AGE_MAX: Duration = Duration::from_secs(1);
 
 /// Maximum number of repairs to show, latest first.
 const REPAIRS_MAX: usize = 3;
@@ -64,54 +59,6 @@ pub(super) enum Format {
     Json,
 }
 
-/// The diagnosis that an agent returns. Agents of 0.2.0 omit some fields.
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub(super) struct Diagnosis {
-    #[serde(rename = "ClusterID")]
-    cluster_id: String,
-    datacenter: String,
-    pub(super) node: String,
-    release: String,
-    #[serde(rename = "PID")]
-    pid: Option<u32>,
-    pub(super) leader: String,
-    pub(super) voters: usize,
-    quorum: usize,
-    failure_tolerance: usize,
-    servers: Vec<Server>,
-    catalog: Option<CatalogHealth>,
-    state: Option<StateUsage>,
-    access: Option<Access>,
-    pub(super) problems: Vec<Problem>,
-    pub(super) survivor: Option<Survivor>,
-    history: Vec<HistoryEntry>,
-    restarting: Vec<String>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct HistoryEntry {
-    at: String,
-    event: String,
-    text: String,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct Server {
-    name: String,
-    #[serde(rename = "ID")]
-    id: String,
-    address: String,
-    release: String,
-    status: String,
-    healthy: bool,
-    last_contact: String,
-    last_term: Option<u64>,
-    last_index: Option<u64>,
-}
-
 /// Runs the command.
 pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     let client = flags.api.client(io)?;
@@ -136,7 +83,7 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
         }
         Format::Pretty => {
             let palette = Palette::select(std::io::stdout().is_terminal(), io.env);
-            io.out.write_all(diagnosis.print(palette).as_bytes())?;
+            io.out.write_all(screen(&diagnosis, palette).as_bytes())?;
             let mut steps = diagnosis.problems.iter().flat_map(|problem| &problem.steps);
             if steps.clone().any(|step| !step.verb.is_empty()) {
                 if is_remote {
@@ -185,7 +132,7 @@ pub(super) async fn fetch(
 ) -> Result<(Diagnosis, Value), Failure> {
     const FAILED: &str = "Error querying the status";
     let params = datacenter.map(|name| ("dc", Some(name)));
-    let request = api::agent::diagnosis::<Value>().params(params);
+    let request = api::agent::diagnosis().returning::<Value>().params(params);
     // A valid token that cannot be resolved normally gives a 403. A client agent that inherits the servers' ACL policy returns a
     // 500 instead.
     let may_be_unresolved = |status: StatusCode| {
@@ -256,195 +203,99 @@ fn state_facts(usage: &StateUsage) -> Vec<Vec<Cell>> {
     rows
 }
 
-impl Server {
-    /// Whether this server is a running voter. A lagging voter counts as running although it is unhealthy, because it still
-    /// responds to the leader.
-    fn is_live_voter(&self) -> bool {
-        let responds = duration::parse(&self.last_contact).is_ok_and(|age| age < CONTACT_AGE_MAX);
-        self.status != "non-voter" && (self.healthy || responds)
+/// The facts, the servers and the problems.
+fn screen(diagnosis: &Diagnosis, palette: Palette) -> String {
+    let release = format!("{} {}", agent_types::version::PRODUCT, diagnosis.release);
+    let agent = match (diagnosis.node.as_str(), diagnosis.pid) {
+        ("", _) => release,
+        (node, None) => format!("{node}, {release}"),
+        (node, Some(pid)) => format!("{node}, {release}, PID {pid}"),
+    };
+
+    let (quorum_tone, quorum) = diagnosis.quorum_text();
+    let leader = match diagnosis.leader.as_str() {
+        "" => rated("Leader", Tone::Bad, "none"),
+        name => rated("Leader", Tone::Good, name),
+    };
+    let tolerance = diagnosis.failure_tolerance.to_string();
+    let known = |is_known: bool, text| if is_known { text } else { "-" };
+
+    let mut facts = vec![
+        row(["Agent", &agent]),
+        row(["Datacenter", &diagnosis.datacenter]),
+        row(["Cluster ID", or(&diagnosis.cluster_id, "-")]),
+        leader,
+        rated("Quorum", quorum_tone, known(diagnosis.voters > 0, &quorum)),
+        row([
+            "Failure tolerance",
+            known(!diagnosis.leader.is_empty(), &tolerance),
+        ]),
+    ];
+    let [services, nodes] = match &diagnosis.catalog {
+        Some(catalog) => catalog.lines().map(|(_, line)| line),
+        None => ["-", "-"].map(str::to_owned),
+    };
+    facts.extend([row(["Services", &services]), row(["Nodes", &nodes])]);
+    facts.extend(diagnosis.state.iter().flat_map(state_facts));
+    if let Some(access) = &diagnosis.access {
+        facts.push(row(["Access", &access.to_string()]));
     }
+    let repairs = diagnosis
+        .history
+        .iter()
+        .filter(|entry| entry.event == Event::Repaired);
+    for repair in repairs.rev().take(REPAIRS_MAX) {
+        facts.push(row(["Repair", &format!("{}: {}", repair.at, repair.text)]));
+    }
+
+    let mut text = table::paint(&facts, palette);
+    if !diagnosis.servers.is_empty() {
+        text.push('\n');
+        text.push_str(&server_table(diagnosis, palette));
+    }
+
+    let checks = match diagnosis.catalog {
+        Some(catalog) if catalog.filtered_by_acls => {
+            "No check that this token may read is critical."
+        }
+        Some(_) => "No check is critical.",
+        None => "Checks were not counted.",
+    };
+    text.push_str(&match &diagnosis.problems[..] {
+        [] => {
+            let verdict = "No problem with servers, members or certificates.";
+            format!("\n{} {checks}\n", palette.paint(Tone::Good, verdict))
+        }
+        problems => diagnosis::paint(problems, palette),
+    });
+    text
 }
 
-impl Diagnosis {
-    /// Whether the quorum depends on the responding server, because another voter is down.
-    pub(super) fn is_essential(&self) -> bool {
-        let (own, others): (Vec<&Server>, Vec<&Server>) = self
-            .servers
-            .iter()
-            .partition(|server| server.name == self.node);
-        self.failure_tolerance == 0
-            && own
-                .iter()
-                .any(|server| server.healthy && server.status != "non-voter")
-            && others
-                .iter()
-                .any(|server| !server.healthy && server.status != "non-voter")
-    }
-
-    /// The names of the servers that have not reported their log.
-    pub(super) fn unread_logs(&self) -> Vec<&str> {
-        let servers = self.servers.iter();
-        let unread = servers.filter(|server| server.last_index.is_none());
-        unread.map(|server| server.name.as_str()).collect()
-    }
-
-    /// The servers that have not reported their log. A recovery treats them as lost.
-    pub(super) fn servers_without_log(&self) -> Vec<LostServer> {
-        let lost = |server: &Server| {
-            Some(LostServer {
-                id: server.id.parse().ok()?,
-                address: server.address.parse().ok()?,
-            })
-        };
-        let servers = self.servers.iter();
-        servers
-            .filter(|server| server.last_index.is_none())
-            .filter_map(lost)
-            .collect()
-    }
-
-    fn print(&self, palette: Palette) -> String {
-        let release = format!(
-            "{} {}",
-            agent_types::version::PRODUCT,
-            or(&self.release, "0.2.0")
-        );
-        let agent = match (self.node.as_str(), self.pid) {
-            ("", _) => release,
-            (node, None) => format!("{node}, {release}"),
-            (node, Some(pid)) => format!("{node}, {release}, PID {pid}"),
-        };
-
-        let alive = self.servers.iter().filter(|server| server.is_live_voter());
-        let alive = alive.count();
-        let quorum = format!(
-            "{alive} of {} voters alive, {} needed",
-            self.voters, self.quorum
-        );
-        let quorum_tone = diagnosis::quorum_tone(alive, self.voters, self.quorum);
-        let leader = match self.leader.as_str() {
-            "" => rated("Leader", Tone::Bad, "none"),
-            name => rated("Leader", Tone::Good, name),
-        };
-        let tolerance = self.failure_tolerance.to_string();
-        let known = |is_known: bool, text| if is_known { text } else { "-" };
-
-        let mut facts = vec![
-            row(["Agent", &agent]),
-            row(["Datacenter", &self.datacenter]),
-            row(["Cluster ID", or(&self.cluster_id, "-")]),
-            leader,
-            rated("Quorum", quorum_tone, known(self.voters > 0, &quorum)),
-            row([
-                "Failure tolerance",
-                known(!self.leader.is_empty(), &tolerance),
-            ]),
-        ];
-        let [services, nodes] = match &self.catalog {
-            Some(catalog) => catalog.lines().map(|(_, line)| line),
-            None => ["-", "-"].map(str::to_owned),
-        };
-        facts.extend([row(["Services", &services]), row(["Nodes", &nodes])]);
-        facts.extend(self.state.iter().flat_map(state_facts));
-        if let Some(access) = &self.access {
-            facts.push(row(["Access", &access.to_string()]));
-        }
-        let repairs = self
-            .history
-            .iter()
-            .filter(|entry| entry.event == "repaired");
-        for repair in repairs.rev().take(REPAIRS_MAX) {
-            facts.push(row(["Repair", &format!("{}: {}", repair.at, repair.text)]));
-        }
-
-        let mut text = table::paint(&facts, palette);
-        if !self.servers.is_empty() {
-            text.push('\n');
-            text.push_str(&table::paint(&self.server_rows(), palette));
-        }
-
-        let checks = match self.catalog {
-            Some(catalog) if catalog.filtered_by_acls => {
-                "No check that this token may read is critical."
+/// The table of the servers.
+pub(super) fn server_table(diagnosis: &Diagnosis, palette: Palette) -> String {
+    let head = [
+        "Server", "Address", "Role", "Health", "Term", "Index", "Release",
+    ];
+    let mut rows = vec![toned(Tone::Heading, head)];
+    let number = |number: Option<u64>| number.map_or("-".to_owned(), |n| n.to_string());
+    rows.extend(diagnosis.servers.iter().map(|server| {
+        let (tone, health) = match (server.healthy, diagnosis.leader.is_empty()) {
+            (true, false) => (Tone::Good, "healthy"),
+            (true, true) => (Tone::Warning, "alive"),
+            (false, _) if diagnosis.restarting.contains(&server.name) => {
+                (Tone::Warning, "restarting")
             }
-            Some(_) => "No check is critical.",
-            None => "Checks were not counted.",
+            (false, _) => (Tone::Bad, "unhealthy"),
         };
-        text.push_str(&match &self.problems[..] {
-            [] => {
-                let verdict = "No problem with servers, members or certificates.";
-                format!("\n{} {checks}\n", palette.paint(Tone::Good, verdict))
-            }
-            problems => diagnosis::paint(problems, palette),
-        });
-        text
-    }
-
-    /// The table of the servers.
-    pub(super) fn servers(&self) -> String {
-        table::paint(&self.server_rows(), Palette::Plain)
-    }
-
-    fn server_rows(&self) -> Vec<Vec<Cell>> {
-        let head = [
-            "Server", "Address", "Role", "Health", "Term", "Index", "Release",
-        ];
-        let mut rows = vec![toned(Tone::Heading, head)];
-        let number = |number: Option<u64>| number.map_or("-".to_owned(), |n| n.to_string());
-        rows.extend(self.servers.iter().map(|server| {
-            let (tone, health) = match (server.healthy, self.leader.is_empty()) {
-                (true, false) => (Tone::Good, "healthy"),
-                (true, true) => (Tone::Warning, "alive"),
-                (false, _) if self.restarting.contains(&server.name) => {
-                    (Tone::Warning, "restarting")
-                }
-                (false, _) => (Tone::Bad, "unhealthy"),
-            };
-            vec![
-                (Tone::Normal, server.name.clone()),
-                (Tone::Normal, server.address.clone()),
-                (Tone::Normal, server.status.clone()),
-                (tone, health.to_owned()),
-                (Tone::Normal, number(server.last_term)),
-                (Tone::Normal, number(server.last_index)),
-                (Tone::Normal, or(&server.release, "-").to_owned()),
-            ]
-        }));
-        rows
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn lagging_voter_counts_as_alive_and_an_unresponsive_one_does_not() {
-        let response = r#"{"Leader": "s1", "Voters": 3, "Quorum": 2, "Servers": [
-            {"Status": "leader", "Healthy": true},
-            {"Status": "voter", "Healthy": false, "LastContact": "12ms"},
-            {"Status": "voter", "Healthy": false, "LastContact": "1m3s"},
-            {"Status": "non-voter", "Healthy": true}]}"#;
-        let screen = serde_json::from_str::<Diagnosis>(response)
-            .unwrap()
-            .print(Palette::Plain);
-        assert!(screen.contains("2 of 3 voters alive, 2 needed"), "{screen}");
-    }
-
-    #[test]
-    fn status_from_an_agent_of_release_0_2_0_can_be_printed() {
-        let response = r#"{"ClusterID": "", "Datacenter": "dc1", "Leader": "s1", "Voters": 1, "Quorum": 1,
-            "FailureTolerance": 0, "Problems": [], "Certificates": [], "History": [],
-            "Servers": [{"Name": "s1", "Address": "10.0.0.1:8300", "Status": "leader", "Healthy": true}]}"#;
-        let screen = serde_json::from_str::<Diagnosis>(response)
-            .unwrap()
-            .print(Palette::Plain);
-        for part in [
-            "consulcluster 0.2.0",
-            "10.0.0.1:8300",
-            "Checks were not counted",
-        ] {
-            assert!(screen.contains(part), "{screen}");
-        }
-    }
+        vec![
+            (Tone::Normal, server.name.clone()),
+            (Tone::Normal, server.address.to_string()),
+            (Tone::Normal, server.role.name().to_owned()),
+            (tone, health.to_owned()),
+            (Tone::Normal, number(server.last_term)),
+            (Tone::Normal, number(server.last_index)),
+            (Tone::Normal, or(&server.release, "-").to_owned()),
+        ]
+    }));
+    table::paint(&rows, palette)
 }

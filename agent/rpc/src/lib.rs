@@ -21,6 +21,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+pub use agent_types::usage::{ServerActivity, StateUsage};
 pub use call::Call;
 pub use cluster::{
     ClusterHealth, Datacenter, PeerRef, PoolKeys, RaftServer, ServerHealth, ServerStatus,
@@ -33,9 +34,7 @@ pub use state_check::{
     FileReport, Finding, Findings, HashAnswer, ServerState, StateHash, StateReport, StateRequest,
     Verdict,
 };
-pub use usage::{
-    ServerActivity, ServerLimits, StateUsage, TrafficCounts, TrafficReport, TrafficRow,
-};
+pub use usage::{ServerLimits, TrafficCounts, TrafficReport, TrafficRow};
 pub use watch::{ListUpdate, ListVersion, WatchReply};
 
 use agent_acl::TokenRules;

@@ -99,7 +99,6 @@ pub use revisions::{
     RevisionSettings, RowVersion, Scope, Undo, UndoPlan, UndoProposal, UndoTarget,
 };
 pub use session::{Behavior, ServiceCheck, Session, SessionTable};
-pub use size::StatePart;
 pub use txn::{CatalogVerb, KvRead, TXN_RESULT_BYTES_MAX, TxnError, TxnOp, TxnResult};
 pub use virtual_ips::{CONSUL_VIRTUAL, VirtualIp, VirtualIpCommand};
 pub use watch::{Changes, Ticket, WaitLists};

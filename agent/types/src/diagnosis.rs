@@ -1,7 +1,9 @@
-//! Problems that an agent diagnoses in its cluster, and their remedies. Pure.
+//! An agent's diagnosis of its cluster: the problems and their remedies. Pure.
 //!
-//! Agents return these types from `GET /v1/internal/ui/cluster`. The web interface, `agent status` and the operator's status
-//! commands all show the same diagnosis.
+//! Agents return a [`Diagnosis`] from `GET /v1/internal/ui/cluster`. The web interface, `agent status` and the operator's status
+//! commands all show it.
+
+mod response;
 
 use std::borrow::Cow;
 use std::fmt::Write as _;
@@ -10,6 +12,10 @@ use serde::{Deserialize, Serialize};
 
 use super::colour::{Palette, Tone};
 use super::escape;
+
+pub use response::{
+    CONTACT_AGE_MAX, Certificate, Diagnosis, Event, MembershipChange, Role, Server, TimelineEntry,
+};
 
 /// HTTP path at which an agent serves its diagnosis.
 pub const PATH: &str = "/v1/internal/ui/cluster";
@@ -25,7 +31,7 @@ pub enum Severity {
 }
 
 /// The kind of a problem. Scripts match these names.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Kind {
     /// The agent cannot reach any server that belongs to a cluster.
@@ -102,7 +108,6 @@ pub enum Kind {
     /// stopped meanwhile.
     ServerRestarting,
     /// An unknown kind, reported by an agent of another release.
-    #[default]
     #[serde(other)]
     Other,
 }
@@ -220,16 +225,14 @@ impl Step {
 #[serde(rename_all = "PascalCase")]
 pub struct Problem {
     /// The kind of the problem.
-    #[serde(default)]
     pub kind: Kind,
     /// The severity of the problem.
     pub severity: Severity,
     /// Description of the problem, in whole sentences.
     pub what: String,
-    /// All steps joined into one string. Agents of 0.2.0 send only this field, not `steps`.
+    /// All steps joined into one string.
     pub remedy: String,
     /// The steps of the remedy, in order.
-    #[serde(default)]
     pub steps: Vec<Step>,
     /// The kind of the root cause, if another problem fully explains this one. Users are then shown only the root cause.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -267,9 +270,7 @@ impl Problem {
         for step in steps.iter_mut().filter(|step| applies(step)) {
             step.connect(program, flags);
         }
-        if !steps.is_empty() {
-            self.set_steps(steps);
-        }
+        self.set_steps(steps);
     }
 }
 
@@ -377,10 +378,6 @@ pub fn paint(problems: &[Problem], palette: Palette) -> String {
             Severity::Warning => palette.paint(Tone::Warning, "WARNING"),
         };
         let _ = writeln!(text, "\n{severity}: {}", escape::line(&problem.what));
-        if problem.steps.is_empty() && !problem.remedy.is_empty() {
-            let _ = writeln!(text, "  {}", escape::line(&problem.remedy));
-        }
-
         for (step, number) in problem.steps.iter().zip(1..) {
             let _ = match problem.steps.len() {
                 1 => writeln!(text, "  {}", escape::line(&step.text)),
@@ -393,17 +390,6 @@ pub fn paint(problems: &[Problem], palette: Palette) -> String {
         }
     }
     text
-}
-
-/// The tone in which to show the number of live voters. `needed` is the quorum size.
-pub fn quorum_tone(alive: usize, voters: usize, needed: usize) -> Tone {
-    if alive < needed.max(1) {
-        Tone::Bad
-    } else if alive < voters {
-        Tone::Warning
-    } else {
-        Tone::Good
-    }
 }
 
 /// Quotes a word for a POSIX shell, unless it needs no quotes.
@@ -432,13 +418,11 @@ mod tests {
 
     #[test]
     fn problems_reported_by_other_releases_can_be_parsed_and_printed() {
-        let older = r#"{"Severity": "warning", "What": "Old.", "Remedy": "Do \u001b[2J."}"#;
         let newer = r#"{"Kind": "new", "Severity": "critical", "What": "New.", "Remedy": "",
-            "Steps": [{"Text": "First."}, {"Text": "Then:", "Command": "true", "More": 1}]}"#;
-        let problems: Vec<Problem> = serde_json::from_str(&format!("[{newer}, {older}]")).unwrap();
+            "Steps": [{"Text": "Do \u001b[2J."}, {"Text": "Then:", "Command": "true", "More": 1}]}"#;
         assert_eq!(
-            print(&problems),
-            "\nCRITICAL: New.\n  1. First.\n  2. Then:\n       true\n\nWARNING: Old.\n  Do \\u{1b}[2J.\n"
+            print(&[serde_json::from_str(newer).unwrap()]),
+            "\nCRITICAL: New.\n  1. Do \\u{1b}[2J.\n  2. Then:\n       true\n"
         );
     }
 }

@@ -33,6 +33,7 @@ pub mod size;
 pub mod spiffe;
 pub mod suggest;
 pub mod table;
+pub mod usage;
 pub mod version;
 
 pub use gossip_key::{GossipKey, KeyError};

@@ -179,7 +179,7 @@ pub(super) async fn status_text_of(
 async fn findings(agents: &Agents, server: Option<&Target>) -> Option<Findings> {
     let request = api::agent::diagnosis();
     let text = agents.call(server?, request.clone(), None).await.ok()?;
-    request.parse(text.as_bytes()).ok()
+    request.parse(text.as_bytes()).ok().map(Findings::new)
 }
 
 /// The command prefixes and flags for printed remedies: how to address the cluster with kubectl, and how to reach its HTTP API

@@ -5,47 +5,21 @@
 
 mod causes;
 
-use std::time::Duration;
-
 use agent_types::colour::Palette;
-use agent_types::diagnosis::{self, CatalogHealth, Kind, Problem, Severity, Step, quote};
-use agent_types::duration;
-use serde::Deserialize;
+use agent_types::diagnosis::{
+    self, CatalogHealth, Diagnosis, Kind, Problem, Severity, Step, quote,
+};
 
 use operator_api::crd::{ConsulClusterStatus, Phase, Remedy, condition};
 
-/// An unhealthy server counts as alive only if its last response to the leader is more recent than this.
-const CONTACT_AGE_MAX: Duration = Duration::from_secs(1);
-
-/// The part of an agent's diagnosis that the status commands show.
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
+/// An agent's diagnosis, and what the operator knows in addition.
+#[derive(Debug, Default)]
 pub struct Findings {
-    leader: String,
-    voters: usize,
-    quorum: usize,
-    failure_tolerance: usize,
-    catalog: Option<CatalogHealth>,
-    problems: Vec<Problem>,
-    servers: Vec<Server>,
-    /// The servers that the agent already reports as restarting.
-    restarting: Vec<String>,
+    diagnosis: Diagnosis,
     /// The servers that the platform is restarting on purpose.
-    #[serde(skip)]
     planned_restarts: Vec<String>,
     /// Whether the operator's step and the conditions were printed already.
-    #[serde(skip)]
     follows_conditions: bool,
-}
-
-/// A server of the Raft configuration.
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct Server {
-    name: String,
-    status: String,
-    healthy: bool,
-    last_contact: String,
 }
 
 /// How the user reaches the cluster.
@@ -62,15 +36,15 @@ pub struct Access {
     pub resume: Option<Step>,
 }
 
-impl Server {
-    /// Whether this server is a live voter, by the same rule as `agent status`.
-    fn is_live_voter(&self) -> bool {
-        let responds = duration::parse(&self.last_contact).is_ok_and(|age| age < CONTACT_AGE_MAX);
-        self.status != "non-voter" && (self.healthy || responds)
-    }
-}
-
 impl Findings {
+    /// The findings of an agent.
+    pub fn new(diagnosis: Diagnosis) -> Self {
+        Self {
+            diagnosis,
+            ..Self::default()
+        }
+    }
+
     /// Sets the servers that are being restarted on purpose. They are not reported as down.
     #[must_use]
     pub fn with_planned_restarts(self, planned_restarts: Vec<String>) -> Self {
@@ -103,37 +77,37 @@ impl Findings {
         palette: Palette,
     ) -> String {
         let mut lines = Vec::new();
-        if self.voters > 0 {
-            let alive = self.servers.iter().filter(|server| server.is_live_voter());
-            let alive = alive.count();
-            let mut line = format!(
-                "{alive} of {} voters alive, {} needed",
-                self.voters, self.quorum
-            );
-            if !self.leader.is_empty() {
+        if self.diagnosis.voters > 0 {
+            let (tone, mut line) = self.diagnosis.quorum_text();
+            if !self.diagnosis.leader.is_empty() {
                 // The agents do not know which servers share a Kubernetes node.
                 let of_nodes = status
                     .failure_tolerance
                     .and_then(|nodes| usize::try_from(nodes).ok());
-                let tolerance = self.failure_tolerance.min(of_nodes.unwrap_or(usize::MAX));
+                let tolerance = self
+                    .diagnosis
+                    .failure_tolerance
+                    .min(of_nodes.unwrap_or(usize::MAX));
                 line.push_str(&format!("; failure tolerance {tolerance}"));
             }
-            let tone = diagnosis::quorum_tone(alive, self.voters, self.quorum);
             lines.push(("quorum", palette.paint(tone, &line)));
         }
 
         let mut restarting = causes::restarting_voters(&self);
-        restarting.retain(|name| !self.restarting.iter().any(|reported| reported == name));
+        let reported = &self.diagnosis.restarting;
+        restarting.retain(|name| !reported.iter().any(|reported| reported == name));
         if !restarting.is_empty() {
             lines.push(("restarting", restarting.join(", ")));
         }
-        lines.extend(self.catalog.iter().flat_map(CatalogHealth::lines));
+        lines.extend(self.diagnosis.catalog.iter().flat_map(CatalogHealth::lines));
 
-        self.problems.retain(|problem| problem.caused_by.is_none());
+        self.diagnosis
+            .problems
+            .retain(|problem| problem.caused_by.is_none());
         causes::remove_explained(&mut self, status);
         // Only the first, most severe problem gets the operator's steps, because the operator does one thing at a time.
         let mut own = Some(operator_steps(status, access, self.follows_conditions));
-        for problem in &mut self.problems {
+        for problem in &mut self.diagnosis.problems {
             match problem.kind {
                 Kind::CertificateExpiry => problem.set_steps(vec![Step::manual(
                     "The operator renews the certificates that it has issued. You must renew certificates that come from your own Secrets or files.",
@@ -156,13 +130,13 @@ impl Findings {
             let what =
                 "The cluster does not match its spec, and the operator cannot continue by itself.";
             let problem = Problem::new(Kind::Other, Severity::Critical, what, steps);
-            self.problems.insert(0, problem);
+            self.diagnosis.problems.insert(0, problem);
         }
 
         let lines = lines
             .iter()
             .map(|(name, text)| format!("{name:<12} {text}\n"));
-        lines.collect::<String>() + &diagnosis::paint(&self.problems, palette)
+        lines.collect::<String>() + &diagnosis::paint(&self.diagnosis.problems, palette)
     }
 }
 
@@ -272,10 +246,10 @@ mod tests {
             new_token: "t1".to_owned(),
             resume: None,
         };
-        let findings = Findings {
+        let findings = Findings::new(Diagnosis {
             problems,
-            ..Findings::default()
-        };
+            ..Diagnosis::default()
+        });
         findings.render(&serde_json::from_value(status).unwrap(), &access)
     }
 

@@ -8,11 +8,12 @@ use clap::Args;
 use super::server_directory;
 use crate::api::ApiFlags;
 use crate::ignored::{self, Rule};
-use crate::status::{self, Diagnosis};
+use crate::status;
 use crate::{CommandResult, Failure, Io, Line, escape, flags};
 use agent_env::Env;
 use agent_raft::recovery::LostServer;
-use agent_types::diagnosis::{self, Kind, Survivor};
+use agent_types::colour::Palette;
+use agent_types::diagnosis::{self, Diagnosis, Kind, Survivor};
 
 /// Recovers a cluster whose quorum is permanently lost. Run it on one of the remaining servers while all of them are running. It
 /// compares their logs. If this server has the latest one, it writes raft/peers.json, so that the server is the only voter
@@ -36,8 +37,25 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
     let (diagnosis, _) = status::fetch(&client, None).await?;
     let survivor = chosen(&diagnosis)?;
     let name = escape::line(&survivor.name);
-    writeln!(io.out, "{}", diagnosis.servers())?;
-    match &diagnosis.unread_logs()[..] {
+    writeln!(
+        io.out,
+        "{}",
+        status::server_table(&diagnosis, Palette::Plain)
+    )?;
+    // A recovery treats the servers that have not reported their log as lost.
+    let (unread, lost): (Vec<&str>, Vec<LostServer>) = diagnosis
+        .servers
+        .iter()
+        .filter(|server| server.last_index.is_none())
+        .map(|server| {
+            let lost = LostServer {
+                id: server.id,
+                address: server.address,
+            };
+            (server.name.as_str(), lost)
+        })
+        .unzip();
+    match &unread[..] {
         [] => writeln!(io.out, "{name} has the most complete log.")?,
         unread => writeln!(
             io.out,
@@ -65,8 +83,7 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
     let directory = server_directory::find(&client, flags.data_dir.as_deref()).await?;
     let raft = directory.path.join("raft");
     let failed = format!("Error writing peers.json in {}", raft.display());
-    let path = write(&raft, survivor, &diagnosis.servers_without_log())
-        .map_err(Failure::because(&failed))?;
+    let path = write(&raft, survivor, &lost).map_err(Failure::because(&failed))?;
     writeln!(
         io.out,
         "Wrote {}.\n\n\

@@ -10,12 +10,12 @@ use super::server_directory::{self, ServerDirectory};
 use crate::api::ApiFlags;
 use crate::ignored::{self, Rule};
 use crate::leave::check_node;
-use crate::status::{self, Diagnosis};
+use crate::status;
 use crate::{CommandResult, Failure, Io, Line, flags};
 use agent_client::Client;
 use agent_data_dir as data_dir;
 use agent_env::Env;
-use agent_types::diagnosis::Kind;
+use agent_types::diagnosis::{Diagnosis, Kind, Server};
 
 /// Maximum time to wait for an agent to exit after it has left.
 const EXIT_TIME_MAX: Duration = Duration::from_secs(30);
@@ -103,7 +103,7 @@ async fn stop(client: &Client, wanted: &str, flags: &Flags) -> Result<PathBuf, F
 fn danger(diagnosis: &Diagnosis) -> Option<&'static str> {
     if !diagnosis.leader.is_empty() {
         let text = "would lose its quorum, because another server is unhealthy";
-        return diagnosis.is_essential().then_some(text);
+        return is_essential(diagnosis).then_some(text);
     }
     // If the servers' histories have diverged, the diagnosis has a remedy step for this server only if the other side has a
     // leader. In that case, this server's data is not needed for a recovery.
@@ -113,6 +113,18 @@ fn danger(diagnosis: &Diagnosis) -> Option<&'static str> {
     let is_refused = steps.any(|step| step.node == diagnosis.node);
     let text = "has no leader, and may need this data for a recovery";
     (diagnosis.voters > 0 && !is_refused).then_some(text)
+}
+
+/// Whether the quorum depends on the responding server, because another voter is down.
+fn is_essential(diagnosis: &Diagnosis) -> bool {
+    let (own, others): (Vec<&Server>, Vec<&Server>) = diagnosis
+        .servers
+        .iter()
+        .filter(|server| server.is_voter())
+        .partition(|server| server.name == diagnosis.node);
+    diagnosis.failure_tolerance == 0
+        && own.iter().any(|server| server.healthy)
+        && others.iter().any(|server| !server.healthy)
 }
 
 async fn lock(directory: &Path, deadline: Instant) -> Result<agent_env::FileLock, Failure> {

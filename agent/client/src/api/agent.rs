@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::{Request, escape_path, escape_segment};
 use crate::{Client, Error};
+use agent_types::diagnosis::{self, Diagnosis};
 use agent_types::percent::{ADDRESS, encode};
 
 /// The path of [`self_`].
@@ -132,8 +133,8 @@ pub fn ready() -> Request {
 }
 
 /// Reads the agent's diagnosis of the cluster.
-pub fn diagnosis<T>() -> Request<T> {
-    Request::get(agent_types::diagnosis::PATH)
+pub fn diagnosis() -> Request<Diagnosis> {
+    Request::get(diagnosis::PATH)
 }
 
 /// Lists the members of the LAN pool.

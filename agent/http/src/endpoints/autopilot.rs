@@ -19,6 +19,7 @@ use crate::request::{Request, parse_u64};
 use crate::response::Response;
 use agent_leader::autopilot::{ClusterHealth, ServerHealth};
 use agent_state::{Autopilot, Command, Outcome, queries};
+use agent_types::diagnosis::Role;
 use agent_types::duration;
 
 pub(crate) const ENDPOINTS: &[Endpoint] = &[
@@ -256,11 +257,11 @@ fn last_contact(server: &ServerHealth) -> String {
 }
 
 /// The server's role in Raft.
-pub(crate) fn status(server: &ServerHealth) -> &'static str {
+pub(crate) fn role(server: &ServerHealth) -> Role {
     match (server.leader, server.voter) {
-        (true, _) => "leader",
-        (false, true) => "voter",
-        (false, false) => "non-voter",
+        (true, _) => Role::Leader,
+        (false, true) => Role::Voter,
+        (false, false) => Role::NonVoter,
     }
 }
 
@@ -331,7 +332,7 @@ impl<'a> From<&'a ServerHealth> for StateEntry<'a> {
             healthy: server.healthy,
             stable_since: stable_since(server),
             read_replica: false,
-            status: status(server),
+            status: role(server).name(),
             meta: BTreeMap::new(),
             // Without an Enterprise licence every server is meant to vote.
             node_type: "voter",

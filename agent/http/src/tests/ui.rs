@@ -396,6 +396,7 @@ async fn cluster_overview_shows_problems_and_history_even_without_a_leader() {
         "Survivor": null,
         "Leader": "a",
         "Voters": 2,
+        "LiveVoters": 2,
         "Quorum": 2,
         "FailureTolerance": 0,
         "Servers": null,

@@ -1,17 +1,13 @@
 //! Problems of the servers of a cluster that has a leader.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use super::observed::{last_contact, member, quorum};
 use super::{consequences, damage, force_leave, leave, list, restarts};
 use crate::ClusterObservations;
 use agent_gossip::Status;
 use agent_leader::autopilot::{ClusterHealth, ServerHealth};
-use agent_types::diagnosis::{Kind, Problem, Severity, Step};
-
-/// A server counts as running if it has responded to the leader within this time. Shorter than gossip's failure detection time.
-const RESPONSE_AGE_MAX: Duration = Duration::from_secs(1);
+use agent_types::diagnosis::{CONTACT_AGE_MAX, Kind, Problem, Severity, Step};
 
 pub(super) fn problems(
     observed: &ClusterObservations,
@@ -70,7 +66,7 @@ fn warning(kind: Kind, what: String, steps: Vec<Step>) -> Problem {
 /// Whether a server responds to the leader although gossip has declared it failed.
 fn lacks_only_gossip(server: &ServerHealth) -> bool {
     let age = server.last_contact;
-    server.member_status == Some(Status::Failed) && age.is_some_and(|age| age <= RESPONSE_AGE_MAX)
+    server.member_status == Some(Status::Failed) && age.is_some_and(|age| age <= CONTACT_AGE_MAX)
 }
 
 fn unhealthy_server(

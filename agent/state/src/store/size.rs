@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::snapshot::{self, RowSink};
 use super::{KvEntry, Store};
+use agent_types::usage::StatePart;
 
 /// Memory overhead in bytes of a key, a service instance and any other row, in addition to the encoded form. For the
 /// measurements, see docs/operate/sizing.md.
@@ -26,20 +27,6 @@ const DEPTH_MAX: usize = 4;
 
 /// Maximum number of characters by which a group's prefix is extended so that it no longer matches keys outside the group.
 const NARROWING_CHARS_MAX: usize = 8;
-
-/// A part of the state.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub struct StatePart {
-    /// A prefix of keys, or the name of a service.
-    pub name: String,
-    /// Number of keys or instances.
-    pub count: u64,
-    /// The memory that the keys or instances use.
-    pub bytes: u64,
-    /// The memory that the recently created keys or instances use.
-    pub added_bytes: u64,
-}
 
 pub(super) fn bytes_of_key(entry: &KvEntry) -> u64 {
     KEY_BYTES + entry.content_len() as u64
@@ -164,19 +151,6 @@ fn group_of<'a>(key: &'a str, folder: &str) -> &'a str {
     };
     let end = name.find('/').map(|at| at + 1).or_else(stem);
     &key[..folder.len() + end.unwrap_or(name.len())]
-}
-
-impl StatePart {
-    fn add(&mut self, bytes: u64, is_added: bool) {
-        self.count += 1;
-        self.bytes += bytes;
-        self.added_bytes += if is_added { bytes } else { 0 };
-    }
-
-    fn named(self, name: &str) -> Self {
-        let name = name.to_owned();
-        Self { name, ..self }
-    }
 }
 
 fn keep_largest(parts: impl IntoIterator<Item = StatePart>) -> Vec<StatePart> {

@@ -21,6 +21,7 @@ import { serverTable } from "./overview/servers.js";
  * @property {string} Datacenter
  * @property {string} Leader
  * @property {number} Voters
+ * @property {number} LiveVoters
  * @property {number} Quorum
  * @property {number} FailureTolerance
  * @property {import("./overview/servers.js").Server[]} Servers
@@ -126,19 +127,10 @@ function verdict({ Catalog }) {
 }
 
 /**
- * Whether a server is a voter that runs. One that lags behind is unhealthy, but has responded within the last second.
- * @param {Cluster["Servers"][0]} server
- */
-function isLiveVoter({ Status, Healthy, LastContact }) {
-  return Status !== "non-voter" && (Healthy || /^(0s|\d+ms)$/.test(LastContact));
-}
-
-/**
  * @param {Cluster} cluster
  * @param {boolean} isStale
  */
-function raftCard({ Leader, Voters, Quorum, FailureTolerance, Servers }, isStale) {
-  const alive = Servers.filter(isLiveVoter).length;
+function raftCard({ Leader, Voters, LiveVoters, Quorum, FailureTolerance }, isStale) {
   return h(
     "section",
     { class: "tile" },
@@ -147,7 +139,7 @@ function raftCard({ Leader, Voters, Quorum, FailureTolerance, Servers }, isStale
       ? h("p", { class: "detail" }, "The leader and the quorum are unknown while this page cannot be updated.")
       : facts([
           ["Leader", Leader || health("critical", "none")],
-          ["Quorum", Voters > 0 ? `${alive} of ${Voters} voters alive, ${Quorum} needed` : UNKNOWN],
+          ["Quorum", Voters > 0 ? `${LiveVoters} of ${Voters} voters alive, ${Quorum} needed` : UNKNOWN],
           ["Failure tolerance", Leader ? number(FailureTolerance) : UNKNOWN],
         ]),
   );

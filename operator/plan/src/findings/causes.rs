@@ -9,9 +9,9 @@ use operator_api::crd::{ConsulClusterStatus, Phase};
 
 /// The voters that are unhealthy because they are being restarted.
 pub(super) fn restarting_voters(findings: &Findings) -> Vec<&str> {
-    let servers = findings.servers.iter();
+    let servers = findings.diagnosis.servers.iter();
     servers
-        .filter(|server| !server.healthy && server.status != "non-voter")
+        .filter(|server| !server.healthy && server.is_voter())
         .filter(|server| findings.planned_restarts.contains(&server.name))
         .map(|server| server.name.as_str())
         .collect()
@@ -20,7 +20,7 @@ pub(super) fn restarting_voters(findings: &Findings) -> Vec<&str> {
 /// Removes the warnings that a planned change explains. Critical problems always stay.
 pub(super) fn remove_explained(findings: &mut Findings, status: &ConsulClusterStatus) {
     // Problems do not name their server, so keep all of them if any server is unhealthy for a reason other than a restart.
-    let servers = findings.servers.iter();
+    let servers = findings.diagnosis.servers.iter();
     let unhealthy = servers.filter(|server| !server.healthy).count();
     let is_restart = unhealthy > 0 && unhealthy == restarting_voters(findings).len();
 
@@ -30,26 +30,46 @@ pub(super) fn remove_explained(findings: &mut Findings, status: &ConsulClusterSt
         _ => false,
     };
     findings
+        .diagnosis
         .problems
         .retain(|problem| problem.severity == Severity::Critical || !is_explained(problem));
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use agent_types::diagnosis::{Diagnosis, Role, Server};
+    use uuid::Uuid;
 
     use super::*;
     use crate::findings::Access;
 
     /// The findings while server `c` is down.
     fn dead_server() -> Findings {
-        let server = |name| json!({"Name": name, "Status": "voter", "Healthy": name != "c"});
+        let server = |name: &str| Server {
+            name: name.to_owned(),
+            id: Uuid::nil(),
+            address: ([127, 0, 0, 1], 8300).into(),
+            version: String::new(),
+            release: String::new(),
+            role: Role::Voter,
+            healthy: name != "c",
+            last_contact: String::new(),
+            last_term: None,
+            last_index: None,
+            stable_since: String::new(),
+            bootstrap: false,
+        };
         let problem = |kind| Problem::new(kind, Severity::Warning, "", Vec::new());
-        serde_json::from_value(json!({
-            "Servers": (["a", "b", "c"].map(server)),
-            "Problems": ([Kind::ServerDown, Kind::NoFailureTolerance].map(problem)),
-        }))
-        .unwrap()
+        Findings::new(Diagnosis {
+            leader: "a".to_owned(),
+            voters: 3,
+            quorum: 2,
+            servers: ["a", "b", "c"].map(server).into(),
+            problems: [Kind::ServerDown, Kind::NoFailureTolerance]
+                .map(problem)
+                .into(),
+            ..Diagnosis::default()
+        })
     }
 
     fn restarting(name: &str) -> Findings {
@@ -62,7 +82,7 @@ mod tests {
             ..ConsulClusterStatus::default()
         };
         remove_explained(&mut findings, &status);
-        let problems = findings.problems.iter();
+        let problems = findings.diagnosis.problems.iter();
         problems.map(|problem| problem.kind).collect()
     }
 
@@ -75,7 +95,7 @@ mod tests {
         );
 
         let mut findings = restarting("c");
-        findings.problems[1].severity = Severity::Critical;
+        findings.diagnosis.problems[1].severity = Severity::Critical;
         let kinds = remaining(findings, Phase::Updating);
         assert_eq!(kinds, [Kind::NoFailureTolerance]);
     }
@@ -90,13 +110,8 @@ mod tests {
             resume: None,
         };
         let render = |reported: &[&str]| {
-            let findings = Findings {
-                leader: "a".to_owned(),
-                voters: 3,
-                quorum: 2,
-                restarting: reported.iter().map(ToString::to_string).collect(),
-                ..restarting("c")
-            };
+            let mut findings = restarting("c");
+            findings.diagnosis.restarting = reported.iter().map(ToString::to_string).collect();
             findings.render(&ConsulClusterStatus::default(), &access)
         };
 
@@ -119,12 +134,12 @@ mod tests {
             resume: None,
         };
         for (of_nodes, expected) in [(None, 1), (Some(0), 0), (Some(2), 1)] {
-            let findings = Findings {
+            let findings = Findings::new(Diagnosis {
                 leader: "a".to_owned(),
                 voters: 3,
                 failure_tolerance: 1,
-                ..Findings::default()
-            };
+                ..Diagnosis::default()
+            });
             let status = ConsulClusterStatus {
                 failure_tolerance: of_nodes,
                 ..ConsulClusterStatus::default()
@@ -142,10 +157,10 @@ mod tests {
     fn mixed_releases_are_a_problem_unless_a_rollout_is_running() {
         for (phase, expected) in [(Phase::Updating, 0), (Phase::Stalled, 1)] {
             let problem = Problem::new(Kind::MixedReleases, Severity::Warning, "", Vec::new());
-            let findings = Findings {
+            let findings = Findings::new(Diagnosis {
                 problems: vec![problem],
-                ..Findings::default()
-            };
+                ..Diagnosis::default()
+            });
             assert_eq!(remaining(findings, phase).len(), expected);
         }
     }

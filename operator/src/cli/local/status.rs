@@ -169,7 +169,8 @@ async fn findings(local: &Local, status: &ConsulClusterStatus) -> Option<(Findin
         .for_servers(&Client::new(&address).ok()?)
         .ok()?;
     let client = client.with_timeout(DIAGNOSIS_TIME_MAX);
-    Some((client.send(&api::agent::diagnosis()).await.ok()?, address))
+    let diagnosis = client.send(&api::agent::diagnosis()).await.ok()?;
+    Some((Findings::new(diagnosis), address))
 }
 
 fn access(local: &Local, server: &str) -> Access {
