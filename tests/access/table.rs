@@ -17,10 +17,11 @@
 //! | option `both` | the second team has such an object from the start |
 //! | option `=404`, `=any` | the status that the owner gets, if it is not 200 |
 //! | line `= <name> TEXT` | the text that replaces `<name>` in the following lines |
-//! | line `? a b=1` | the parameters that a seed may add to the following requests |
+//! | line `? a b=1` | parameters that a seed may add to the following requests, besides those in the row of their endpoint |
 
 use std::sync::LazyLock;
 
+use agent::http::{Endpoint, Permission, endpoint_of, endpoints};
 use agent_state::entries::kind_names;
 
 pub(crate) static OBJECTS: LazyLock<Vec<Line>> =
@@ -62,6 +63,28 @@ impl Line {
     pub(crate) fn names(&self) -> impl Iterator<Item = String> {
         let parts = self.template.split('@').skip(1);
         parts.map(|part| split_name(part).0.to_lowercase())
+    }
+
+    /// The HTTP endpoint of the request.
+    fn endpoint(&self) -> Option<&'static Endpoint> {
+        match self.method.as_str() {
+            "TXN" => endpoint_of("PUT", "/v1/txn"),
+            method => endpoint_of(method, self.path()),
+        }
+    }
+
+    fn path(&self) -> &str {
+        self.template.split([' ', '?']).next().expect("a path")
+    }
+
+    /// Adds the parameters of the endpoint for which the table has no value.
+    fn add_parameters_of_endpoint(&mut self) {
+        for name in self.endpoint().map_or(&[][..], |endpoint| endpoint.params) {
+            let has_name = |known: &String| known.split('=').next() == Some(name);
+            if !self.parameters.iter().any(has_name) {
+                self.parameters.push(format!("{name}=1"));
+            }
+        }
     }
 
     pub(crate) fn with_parameter(&self, parameter: &str) -> Self {
@@ -129,7 +152,7 @@ fn parse(table: &str) -> Vec<Line> {
                 .collect();
             continue;
         }
-        let line = Line {
+        let mut line = Line {
             permission,
             option: words
                 .next_if(|word| !word.starts_with(char::is_uppercase))
@@ -138,6 +161,7 @@ fn parse(table: &str) -> Vec<Line> {
             template: words.collect::<Vec<_>>().join(" "),
             parameters: parameters.clone(),
         };
+        line.add_parameters_of_endpoint();
         if line.template.contains("$kind") {
             lines.extend(kind_names().map(|kind| Line {
                 template: line.template.replace("$kind", kind),
@@ -154,14 +178,10 @@ fn parse(table: &str) -> Vec<Line> {
 fn every_api_route_has_a_request_in_the_access_test() {
     let routes: Vec<_> = REQUESTS
         .iter()
-        .map(|line| {
-            let path = line.template.split([' ', '?']).next().expect("a path");
-            match line.method.as_str() {
-                "TXN" => ("PUT", "/v1/txn"),
-                "DNS" => ("GRPC", crate::wire::DNS_QUERY),
-                "GRPC" => ("GRPC", path),
-                method => (method, agent::http::endpoint_of(path).unwrap_or_default()),
-            }
+        .filter_map(|line| match line.method.as_str() {
+            "DNS" => Some(("GRPC", crate::wire::DNS_QUERY)),
+            "GRPC" => Some(("GRPC", line.path())),
+            _ => line.endpoint().map(|row| (row.method, row.path)),
         })
         .collect();
 
@@ -172,12 +192,35 @@ fn every_api_route_has_a_request_in_the_access_test() {
         .map(|path| ("GRPC", path))
         .collect();
     assert!(wanted.len() > 5, "the routing table of gRPC has moved");
-    for (pattern, methods) in agent::http::endpoints() {
-        wanted.extend(methods.iter().map(|method| (*method, pattern)));
-    }
+    wanted.extend(endpoints().map(|row| (row.method, row.path)));
 
     wanted.retain(|route| !routes.contains(route));
     assert!(wanted.is_empty(), "add to requests.txt: {wanted:?}");
+}
+
+#[test]
+fn requests_need_the_permission_in_the_row_of_their_endpoint() {
+    for line in REQUESTS.iter().filter(|line| line.permission != "-") {
+        let Some(endpoint) = line.endpoint() else {
+            continue;
+        };
+        let needed = line.permission.as_str();
+        let is_same = match endpoint.permission {
+            Permission::Public => ["public", "secret"].contains(&needed),
+            Permission::Agent(resource, access) | Permission::Host(resource, access) => {
+                needed == format!("{}:{}", resource.name(), access.name())
+            }
+            Permission::Diagnosis => needed == "operator:read",
+            Permission::CheckedByServer | Permission::CheckedByHandler | Permission::Report => {
+                needed != "public"
+            }
+        };
+        assert!(
+            is_same,
+            "{} {} needs {needed}, but its row has {:?}",
+            line.method, line.template, endpoint.permission
+        );
+    }
 }
 
 #[test]

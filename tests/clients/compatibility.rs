@@ -1,6 +1,6 @@
 //! The compatibility page: differences from Consul's community edition for every endpoint, command and DNS name.
 //!
-//! The page is generated from the tables here. Tests compare them with the agent: every endpoint has a row, missing ones are
+//! The page is generated from the agent's rows of endpoints, and from the tables here. Tests compare them with the agent: every endpoint has a row, missing ones are
 //! refused, and the clients in a row are exactly those that used the endpoint.
 
 use std::collections::BTreeSet;
@@ -8,7 +8,7 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::Path;
 
-use agent::http::{endpoint_of, endpoints};
+use agent::http::{Endpoint, endpoint_of, endpoints};
 use tests::{Cluster, run};
 
 use crate::requests::Request;
@@ -66,10 +66,8 @@ const CLIENTS: [(&str, &str); 5] = [
 pub(crate) fn check_client(client: &str, requests: &BTreeSet<Request>) {
     let used: BTreeSet<_> = requests
         .iter()
-        .filter_map(|(method, path)| Some((method.as_str(), endpoint_of(path)?)))
-        .filter(|(method, path)| {
-            endpoints().any(|(of, methods)| of == *path && methods.contains(method))
-        })
+        .filter_map(|(method, path)| endpoint_of(method, path))
+        .map(|endpoint| (endpoint.method, endpoint.path))
         .collect();
     let listed: BTreeSet<_> = http::ROWS
         .iter()
@@ -118,15 +116,45 @@ fn page() -> String {
     page
 }
 
+/// Lists the agent's endpoints by path, followed by those that only Consul has.
 fn http_table(page: &mut String) {
-    page.push_str("\n## HTTP API\n| endpoint | status | note |\n| --- | --- | --- |\n");
-    for row in http::ROWS {
+    page.push_str(
+        "\n## HTTP API\n\
+         Every endpoint also takes `dc`, `token` and `pretty`. Reads take the parameters of consistency modes and, in most cases, of blocking queries.\n\n\
+         | endpoint | status | parameters | note |\n| --- | --- | --- | --- |\n",
+    );
+    let mut add = |row: &Row, params: &[&str]| {
+        let Row {
+            method, path, note, ..
+        } = row;
         let status = label(row.status);
-        let _ = writeln!(
-            page,
-            "| `{} {}` | {status} | {} |",
-            row.method, row.path, row.note
+        let params: Vec<_> = params.iter().map(|name| format!("`{name}`")).collect();
+        let params = params.join(" ");
+        let _ = writeln!(page, "| `{method} {path}` | {status} | {params} | {note} |");
+    };
+
+    let mut endpoints: Vec<_> = endpoints().collect();
+    endpoints.sort_by_key(|endpoint| endpoint.path);
+    for Endpoint {
+        method,
+        path,
+        params,
+        ..
+    } in endpoints
+    {
+        let row = http::ROWS
+            .iter()
+            .find(|row| (row.method, row.path) == (method, path));
+        add(
+            row.expect("a row in tests/clients/compatibility/http.rs"),
+            params,
         );
+    }
+    for row in http::ROWS
+        .iter()
+        .filter(|row| row.status == Status::Missing)
+    {
+        add(row, &[]);
     }
 }
 
@@ -205,7 +233,7 @@ fn client_versions_match_the_pinned_ones() {
 #[test]
 fn every_consul_endpoint_is_listed_in_the_compatibility_table() {
     let existing: BTreeSet<_> = endpoints()
-        .flat_map(|(path, methods)| methods.iter().map(move |method| (*method, path)))
+        .map(|endpoint| (endpoint.method, endpoint.path))
         .collect();
     let rows: BTreeSet<_> = http::ROWS
         .iter()

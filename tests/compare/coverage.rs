@@ -36,12 +36,11 @@ fn every_consul_endpoint_has_a_comparison_request() {
                 .path
                 .split_once('?')
                 .unwrap_or((request.path.as_str(), ""));
-            Some((request.method.as_str(), endpoint_of(path)?))
+            endpoint_of(&request.method, path).map(|row| (row.method, row.path))
         })
         .collect();
 
-    let existing =
-        endpoints().flat_map(|(path, methods)| methods.iter().map(move |of| (*of, path)));
+    let existing = endpoints().map(|row| (row.method, row.path));
     let missing: Vec<_> = existing
         .filter(|endpoint| !asked.contains(endpoint))
         .filter(|(method, path)| !page.contains(&format!("| `{method} {path}` | ours |")))

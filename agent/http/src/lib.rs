@@ -2,7 +2,8 @@
 //!
 //! To add an endpoint, write its handler and its row ([`Endpoint`]) in the file of its family, such as `endpoints/catalog.rs`.
 //! If it reads or changes the cluster's state, its permission belongs to the query or command that it sends, in `agent_acl`.
-//! Two tests then ask for a request in `tests/access/requests.txt`, and for a note in `tests/clients/compatibility/http.rs`.
+//! Tests then ask for a request in `tests/access/requests.txt`, and for a comparison with Consul in
+//! `tests/clients/compatibility/http.rs`.
 //!
 //! `server/dispatch.rs` takes a request to its handler. There is no router library, because Consul matches the decoded path,
 //! answers a wrong method with its own body and `Allow` header, and labels metrics with the endpoint's path.
