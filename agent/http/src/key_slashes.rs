@@ -79,6 +79,7 @@ pub(super) async fn resolve(
     if !needs_lookup(&name, params) {
         return Ok(name);
     }
+    // Boxed: 536 bytes, which would make every KV request larger by about 170.
     Box::pin(look_up(context, params, name, action)).await
 }
 
@@ -119,6 +120,7 @@ pub(super) async fn resolve_blocking<'p>(
     let key = resolve(context, params, name.to_owned(), action).await?;
     let may_wait = needs_lookup(name, params) && params.has("index") && has_extra_slashes(&key);
     let keys = StoredKeys { context, params };
+    // Boxed: 1,360 bytes.
     if !may_wait || !Box::pin(keys.wait_if_missing(&key, extent)).await? {
         return Ok((key, Cow::Borrowed(params)));
     }

@@ -69,6 +69,7 @@ pub(super) async fn list_or_catalog<T: FromAnswer>(
         shared_as,
         question,
     };
+    // Boxed: up to 1,000 bytes, which a blocking query would hold while it waits.
     Box::pin(list.respond(found, from_catalog, render)).await
 }
 

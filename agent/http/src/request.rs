@@ -35,7 +35,7 @@ pub(super) struct Request {
     /// Percent-decoded.
     pub(super) path: String,
     /// The length of the endpoint's own part of `path`.
-    pub(super) rest_start: usize,
+    pub(super) rest_start: u32,
     /// Parameters of the query string.
     pub(super) params: Params,
     /// The ACL token; empty if there is none.
@@ -126,7 +126,7 @@ impl Request {
 
     /// The path after the endpoint's own part, such as a key.
     pub(super) fn rest(&self) -> &str {
-        &self.path[self.rest_start..]
+        &self.path[self.rest_start as usize..]
     }
 
     /// The name or ID that the rest of the path is.

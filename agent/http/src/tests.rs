@@ -36,6 +36,7 @@ mod key_slashes;
 mod kv;
 mod local;
 mod malformed;
+mod memory;
 mod mesh;
 mod pages;
 mod parameters;

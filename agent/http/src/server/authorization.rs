@@ -30,25 +30,20 @@ impl Context {
         let permission = self.permission_of(endpoint, to);
         let mut context = self.with_token(&request.token.0);
         if !matches!(permission, Permission::Public | Permission::CheckedByServer) {
+            // Boxed: 864 bytes, which a blocking query would hold.
             let permissions = Box::pin(context.check(permission)).await?;
             context.set_permissions(permissions);
         }
 
-        let result = context.dispatch_to(endpoint, request, to).await;
+        let response = context.dispatch_to(endpoint, request, to).await?;
         // The token may have lost the permission while the request waited.
         if matches!(permission, Permission::Agent(..))
             && endpoint.is_get()
             && request.params.non_empty("index").is_some()
         {
-            let context = &context;
-            return Box::pin(async move {
-                let response = result?;
-                context.check(permission).await?;
-                Ok(response)
-            })
-            .await;
+            Box::pin(context.check(permission)).await?;
         }
-        result
+        Ok(response)
     }
 
     /// The permission that this agent checks for a request.

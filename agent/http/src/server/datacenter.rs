@@ -75,6 +75,7 @@ impl Context {
             Destination::Remote(datacenter) => {
                 let remote = self.for_datacenter(datacenter);
                 match endpoint.remote_check {
+                    // Boxed: 2,376 bytes, which every query to another datacenter would hold.
                     Some(check) => Box::pin(remote.call_checked(endpoint, request, check)).await,
                     None => remote.call(endpoint, request).await,
                 }

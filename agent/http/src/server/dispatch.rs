@@ -2,9 +2,8 @@
 
 use std::net::SocketAddr;
 
-use futures::FutureExt as _;
 use futures::future::{BoxFuture, ready};
-use hyper::StatusCode;
+use hyper::{Method, StatusCode};
 use tokio::time::Instant;
 
 use super::datacenter::{self, Destination, destination};
@@ -29,6 +28,14 @@ struct Routed<'s> {
     warning: Option<Box<str>>,
 }
 
+/// What the debug log shows of a request. Allocated only if that log is enabled.
+struct Logged {
+    method: Method,
+    url: String,
+    from: SocketAddr,
+    started: Instant,
+}
+
 /// The response to a request that reaches no handler: a refusal, a redirect or a file of the web interface.
 type Unrouted<'s> = BoxFuture<'s, Response>;
 
@@ -41,33 +48,51 @@ impl Server {
         from: SocketAddr,
     ) -> BoxFuture<'_, Response> {
         let started = Instant::now();
-        // Allocated only if debug logs are enabled.
         let logged = tracing::enabled!(target: "http", tracing::Level::DEBUG).then(|| {
             let path = head.target.split('?').next().unwrap_or_default();
-            let url = audit::path_for_log(path);
-            Box::new((head.method.clone(), url, from, started))
+            Box::new(Logged {
+                method: head.method.clone(),
+                url: audit::path_for_log(path),
+                from,
+                started,
+            })
         });
-        let policy = (head.target.starts_with("/v1/")).then(|| self.context.default_policy());
-
-        let finish = move |mut response: Response| {
-            if let Some(policy) = policy {
-                response.set("X-Consul-Default-Acl-Policy", Value::Static(policy));
-            }
-            if let Some((method, url, from, started)) = logged.as_deref() {
-                let latency = started.elapsed();
-                tracing::debug!(target: "http", %method, url, %from, ?latency, "Request finished");
-            }
-            response
-        };
+        let is_of_api = head.target.starts_with("/v1/");
 
         match self.route(head, http1, from, started) {
             Ok(mut routed) => Box::pin(async move {
                 let result = routed.dispatch(&self.context).await;
                 routed.timer.record(started.elapsed());
-                finish(routed.response(result))
+                self.finish(routed.response(result), is_of_api, logged)
             }),
-            Err(response) => Box::pin(response.map(finish)),
+            Err(response) => {
+                Box::pin(async move { self.finish(response.await, is_of_api, logged) })
+            }
         }
+    }
+
+    /// Adds the header that every response of the API has, and logs the request.
+    fn finish(
+        &self,
+        mut response: Response,
+        is_of_api: bool,
+        logged: Option<Box<Logged>>,
+    ) -> Response {
+        if is_of_api {
+            let policy = self.context.default_policy();
+            response.set("X-Consul-Default-Acl-Policy", Value::Static(policy));
+        }
+        if let Some(Logged {
+            method,
+            url,
+            from,
+            started,
+        }) = logged.as_deref()
+        {
+            let latency = started.elapsed();
+            tracing::debug!(target: "http", %method, url, %from, ?latency, "Request finished");
+        }
+        response
     }
 
     /// Finds the endpoint of a request, and makes all checks that need no token.
@@ -113,7 +138,7 @@ impl Server {
             restrictions::check_path(self.context.settings(), &request.path).map_err(now)?;
             match match_path(&request.path) {
                 PathMatch::Route(at, rest) => {
-                    request.rest_start = request.path.len() - rest.len();
+                    request.rest_start = (request.path.len() - rest.len()) as u32;
                     return Ok(at);
                 }
                 PathMatch::MissingSlash => return Err(now(add_slash(request))),
@@ -159,7 +184,8 @@ impl Routed<'_> {
     }
 }
 
-/// Each step that a request does not need is skipped without a future of its own, which a blocking query would hold.
+/// Each step is boxed, and only if the request needs it. Otherwise every blocking query would hold the futures of all steps: 208
+/// bytes for a token, and 312 for another datacenter. It takes about 4,000 bytes in all.
 impl Context {
     /// Runs the handler in the request's datacenter, with its token's permissions if it has a token.
     pub(super) fn dispatch<'a>(

@@ -124,6 +124,7 @@ impl Context {
         let digests = self.digests();
         let question = digests.question(request);
         let response = match self.known_response(question, &request.params) {
+            // Boxed: 320 bytes, which every list query with ACLs would hold.
             Some(known) => Box::pin(self.repeat_while_unchanged(endpoint, request, known)).await?,
             None => self.dispatch(endpoint, request).await?,
         };
