@@ -7,8 +7,7 @@ use tokio::time::timeout;
 
 use crate::Context;
 use crate::blocking::check_scope;
-use crate::endpoint::Permission::Diagnosis;
-use crate::endpoint::{Endpoint, Limit, RemoteCheck, endpoint};
+use crate::endpoint::{Endpoint, Limit, Permission, RemoteCheck, endpoint};
 use crate::endpoints::autopilot;
 use crate::endpoints::connect::time;
 use crate::error::Error;
@@ -23,13 +22,15 @@ use agent_types::diagnosis::{
     Certificate, Diagnosis, Event, MembershipChange, Server, TimelineEntry,
 };
 
-pub(crate) const ENDPOINTS: &[Endpoint] =
-    &[
-        endpoint!(GET, "/v1/internal/ui/cluster", Diagnosis, cluster)
-            .params(&["activity"])
-            .remote_check(RemoteCheck::OperatorRead)
-            .limit(Limit::Exempt),
-    ];
+pub(crate) const ENDPOINTS: &[Endpoint] = &[endpoint!(
+    GET,
+    "/v1/internal/ui/cluster",
+    Permission::Diagnosis,
+    cluster
+)
+.params(&["activity"])
+.remote_check(RemoteCheck::OperatorRead)
+.limit(Limit::Exempt)];
 
 /// Timeout for collecting `?activity`.
 const ACTIVITY_TIMEOUT: Duration = Duration::from_secs(2);
