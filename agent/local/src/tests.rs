@@ -513,6 +513,7 @@ impl Servers for TestServers {
             known_leader: true,
             last_contact: Duration::ZERO,
             filtered: false,
+            list: None,
         };
         ready(Ok(reply)).boxed()
     }

@@ -8,6 +8,7 @@
 
 mod activity;
 mod answer;
+mod bounded_cache;
 pub mod diagnosis;
 pub mod events;
 mod health;
@@ -45,6 +46,7 @@ use uuid::Uuid;
 pub use agent_rpc::{
     Consistency, Datacenter, Error, PeerRef, PoolKeys, RaftServer, ReadOptions, Reply, UnknownCause,
 };
+pub use bounded_cache::BoundedCache;
 pub use health::Health;
 pub use health::alarms::Cause;
 pub use health::leadership::Obstacle;

@@ -13,6 +13,8 @@ mod reserve;
 mod source_rates;
 mod state_task;
 
+use crate::bounded_cache::MemoryLimit;
+use agent_env::Env;
 use bucket::Bucket;
 pub use limiter::Limiter;
 use names::operation_name;
@@ -22,3 +24,12 @@ pub(super) use rate_limit_entries::follow_rate_limit_entries;
 pub(crate) use reply_memory::{ReplyMemory, ReplyShare};
 pub(crate) use reserve::PendingWrite;
 pub(super) use state_task::watch_state_size;
+
+/// The source of the agent's memory limit. A simulation has no limit, because its results must not depend on the machine.
+pub(crate) fn memory_limit(env: &Env) -> MemoryLimit {
+    if env.disk.wants_threads() {
+        agent_env::memory_limit
+    } else {
+        || None
+    }
+}

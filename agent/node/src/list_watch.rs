@@ -5,15 +5,19 @@
 //! sends the whole list. Blocking, consistency and permissions work as for any other read.
 
 mod copies;
-mod kept;
 mod lists;
 mod versions;
 
-pub(crate) use copies::{Copies, is_watch};
+pub(crate) use copies::Copies;
 pub(crate) use lists::{WatchedLists, Watcher};
+
+use std::time::Duration;
 
 use serde::Serialize;
 use uuid::Uuid;
+
+/// How long a list is kept without a watcher. Applications pause between requests, for example while they reload a proxy.
+const UNUSED_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// Hashes the parts of a query to a fixed-size cache key. The parts are not used directly, because a caller could make them
 /// arbitrarily large.

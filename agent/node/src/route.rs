@@ -10,8 +10,8 @@ use futures::future::Either;
 use tokio::time::Instant;
 
 use super::{Caller, Error, LimitedBy, Limiter, Membership, RaftServer, Scope, Server};
-use crate::limits::Operation;
-use crate::list_watch::{Copies, is_watch};
+use crate::limits::{Operation, memory_limit};
+use crate::list_watch::Copies;
 use crate::write::{Origin, Unanswered};
 use agent_config::Config;
 use agent_env::Env;
@@ -144,8 +144,8 @@ impl Router {
             rpc_pool: rpc_pool.clone(),
             leader_hint: LeaderHint::default(),
             monitors: Monitors::default(),
-            forwarded: ForwardedReads::default(),
-            copies: Copies::default(),
+            forwarded: ForwardedReads::new(memory_limit(env)),
+            copies: Copies::new(memory_limit(env)),
             remote_watch_moves: Default::default(),
         })
     }
@@ -277,16 +277,6 @@ impl Router {
     /// at the same moment.
     fn spread_time(&self) -> Duration {
         SPREAD_TIME_PER_AGENT * self.competing_agents()
-    }
-
-    /// Picks one of `count` servers. In a large datacenter each client always picks the same one, so that no server has
-    /// connections to all clients. Watches also stay on one server, because only that server has patches for the client's copy.
-    fn pick_server(&self, count: usize, request: &Request) -> usize {
-        if is_watch(request) || self.membership.alive_count() > LARGE_DATACENTER {
-            crc32c::crc32c(self.membership.id.as_bytes()) as usize % count
-        } else {
-            self.env.random.below(count as u64) as usize
-        }
     }
 
     /// Closes the idle connections of a client in a large datacenter. Each uses a file descriptor and memory on the server.
@@ -448,6 +438,23 @@ impl<'a> Route<'a> {
         }
     }
 
+    /// Whether a request reads a list of which this agent keeps a copy.
+    fn is_watch(self, request: &Request) -> bool {
+        let request = request.unwrapped().1;
+        (request.is_blocking() || self.scope.is_cached)
+            && matches!(request, Request::Read(query, _) if query.has_patches())
+    }
+
+    /// Picks one of `count` servers. In a large datacenter each client always picks the same one, so that no server has
+    /// connections to all clients. Watches also stay on one server, because only that server has patches for the client's copy.
+    fn pick_server(self, count: usize, request: &Request) -> usize {
+        if self.is_watch(request) || self.router.membership.alive_count() > LARGE_DATACENTER {
+            crc32c::crc32c(self.router.membership.id.as_bytes()) as usize % count
+        } else {
+            self.router.env.random.below(count as u64) as usize
+        }
+    }
+
     /// Asks `servers` in random order, until one answers.
     async fn ask_any(
         &self,
@@ -470,7 +477,7 @@ impl<'a> Route<'a> {
         let mut attempts = Attempts::new(*self, deadline);
         while !servers.is_empty() {
             let request = request();
-            let pick = self.router.pick_server(servers.len(), &request);
+            let pick = self.pick_server(servers.len(), &request);
             let answered = attempts.ask(servers.swap_remove(pick), request).await;
             let answered =
                 answered.map_or(Response(Err(Error::NoLeader)), |(_, response)| response);
@@ -535,7 +542,7 @@ impl<'a> Route<'a> {
 
         let pool = &self.router.rpc_pool;
         let copies = &self.router.copies;
-        let send = if is_watch(sent) {
+        let send = if self.is_watch(sent) {
             // Boxed, to keep the future of every request small.
             Either::Left(Box::pin(copies.send(sent, pool, server, deadline, mark)))
         } else {

@@ -14,6 +14,9 @@ pub(crate) struct Scope {
     pub(crate) remote_datacenter: Option<Arc<str>>,
     pub(crate) caller: Caller,
     pub(crate) limited_by: LimitedBy,
+    /// Whether the results stay in the agent cache. A list is then watched from its first read on, so that the entries of tokens
+    /// with the same permissions share their rows.
+    pub(crate) is_cached: bool,
 }
 
 /// The identity whose permissions apply to a handle's requests.
@@ -52,6 +55,7 @@ impl Scope {
             remote_datacenter: None,
             caller,
             limited_by: LimitedBy::All,
+            is_cached: false,
         }
     }
 

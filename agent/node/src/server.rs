@@ -77,7 +77,7 @@ impl Server {
             leader: Leader::new(config, metrics),
             in_flight: Default::default(),
             reply_memory: limits::ReplyMemory::default(),
-            watched_lists: WatchedLists::new(metrics),
+            watched_lists: WatchedLists::new(limits::memory_limit(env), metrics),
             held_snapshots: Default::default(),
             authorizer: security::access::Authorizer::new(config, env, metrics),
             write_timers: WriteTimers::new(metrics),

@@ -13,6 +13,7 @@ use agent_raft::Role;
 use agent_raft::transport;
 use agent_state::{Command, KvCommand, KvOp, KvWrite, Outcome, Query, Session, queries};
 
+mod cache;
 mod connections;
 mod pools;
 mod replication;

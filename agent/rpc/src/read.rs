@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use uuid::Uuid;
 
 use crate::Error;
 use agent_state::Answer;
@@ -59,6 +60,10 @@ pub struct Reply<T = Answer> {
     /// Whether ACLs removed something from the result. On the wire this is [`super::Answer::Filtered`].
     #[serde(skip)]
     pub filtered: bool,
+    /// The ID of the watched list, if the result came in a [`WatchReply`](crate::WatchReply). Callers that get the same ID from one
+    /// datacenter may read the same rows.
+    #[serde(skip)]
+    pub list: Option<Uuid>,
 }
 
 impl<T> Reply<T> {
@@ -70,6 +75,7 @@ impl<T> Reply<T> {
             known_leader: self.known_leader,
             last_contact: self.last_contact,
             filtered: self.filtered,
+            list: self.list,
         }
     }
 }
@@ -89,6 +95,7 @@ impl Reply {
             known_leader: self.known_leader,
             last_contact: self.last_contact,
             filtered: self.filtered,
+            list: self.list,
         })
     }
 }

@@ -124,13 +124,13 @@ fn policy(random: &mut Random) -> Value {
     json!({"Name": "team", "Rules": rules})
 }
 
-/// Number of delta replies that these servers have sent since they started.
-fn replies_with_changes(cluster: &Cluster, servers: &[&str]) -> u64 {
+/// Number of replies to watches that these servers have sent since they started. `kind` is `whole` or `changes`.
+fn replies(cluster: &Cluster, servers: &[&str], kind: &str) -> u64 {
     let of_server = |name: &&str| {
         let metrics = cluster[*name].get("/v1/agent/metrics?format=prometheus");
-        let prefix = "consul_rpc_watch_replies{kind=\"changes\"} ";
+        let prefix = format!("consul_rpc_watch_replies{{kind=\"{kind}\"}} ");
         let text = metrics.text();
-        let count = text.lines().find_map(|line| line.strip_prefix(prefix));
+        let count = text.lines().find_map(|line| line.strip_prefix(&prefix));
         count
             .expect("the counter")
             .parse::<u64>()
@@ -139,24 +139,29 @@ fn replies_with_changes(cluster: &Cluster, servers: &[&str]) -> u64 {
     servers.iter().map(of_server).sum()
 }
 
+const METRICS: &str = r#"-hcl=telemetry { prometheus_retention_time = "1h" }"#;
+
+fn acl_flag() -> String {
+    format!(
+        r#"-hcl=acl {{ enabled = true default_policy = "deny" tokens {{ initial_management = "{ROOT}" default = "{ROOT}" }} }}"#
+    )
+}
+
 /// The servers A, B and C with the client D, and in another datacenter the server E with the client F.
 fn two_datacenters() -> Cluster {
     let mut cluster = Cluster::new();
-    let metrics = r#"-hcl=telemetry { prometheus_retention_time = "1h" }"#;
-    let acls = format!(
-        r#"-hcl=acl {{ enabled = true default_policy = "deny" tokens {{ initial_management = "{ROOT}" default = "{ROOT}" }} }}"#
-    );
+    let acls = acl_flag();
     let a = cluster.address("A");
     let e = cluster.address("E");
     for name in ["A", "B", "C", "D"] {
-        cluster[name].set_common_flags(&[&acls, metrics, "-retry-join", &a]);
+        cluster[name].set_common_flags(&[&acls, METRICS, "-retry-join", &a]);
     }
     for name in SERVERS {
         cluster[name].start(&["-server", "-bootstrap-expect=3"]);
         cluster[name].wait_until_up();
     }
     cluster["D"].start(&[]);
-    cluster["E"].set_common_flags(&[metrics, "-datacenter=dc2"]);
+    cluster["E"].set_common_flags(&[METRICS, "-datacenter=dc2"]);
     cluster["E"].start(&["-server", "-bootstrap", "-retry-join-wan", &a]);
     cluster["E"].wait_until_up();
     cluster["F"].start(&["-datacenter=dc2", "-retry-join", &e]);
@@ -228,15 +233,14 @@ fn blocking_queries_return_the_same_data_as_a_server_under_random_changes() {
     for watcher in &mut watchers {
         watcher.catch_up(&cluster);
     }
-    assert!(replies_with_changes(&cluster, &SERVERS) > 0);
-    assert!(replies_with_changes(&cluster, &["E"]) > 0);
+    assert!(replies(&cluster, &SERVERS, "changes") > 0);
+    assert!(replies(&cluster, &["E"], "changes") > 0);
 }
 
 /// The server A, and the client B.
 fn server_and_client(cluster: &mut Cluster) {
-    let metrics = r#"-hcl=telemetry { prometheus_retention_time = "1h" }"#;
     let a = cluster.address("A");
-    cluster["A"].start(&["-server", "-bootstrap", metrics]);
+    cluster["A"].start(&["-server", "-bootstrap", METRICS]);
     cluster["A"].wait_for_leader();
     cluster["B"].start(&["-retry-join", &a]);
     cluster["B"].wait_for_leader();
@@ -259,7 +263,100 @@ fn a_client_gets_only_the_changes_after_its_first_blocking_query() {
     let mut cluster = Cluster::new();
     server_and_client(&mut cluster);
     watch_three_changes(&cluster);
-    assert_eq!(replies_with_changes(&cluster, &["A"]), 3);
+    assert_eq!(replies(&cluster, &["A"], "changes"), 3);
+}
+
+/// The server A with ACLs, and the client B. A has the service `web` on four nodes, and the policies `wide` and `narrow`, which
+/// show three and two of them.
+fn server_and_client_with_acls(cluster: &mut Cluster) {
+    let a = cluster.address("A");
+    cluster["A"].start(&["-server", "-bootstrap", METRICS, &acl_flag()]);
+    cluster["A"].wait_for_token(ROOT);
+    cluster["B"].start(&["-retry-join", &a, &acl_flag()]);
+    cluster["B"].wait_for_leader();
+
+    for node in ["host-1", "host-2", "host-20", "secret"] {
+        let body = json!({"Node": node, "Address": "10.0.0.1", "Service": {"Service": "web"}});
+        send(&cluster["A"], "PUT", "/v1/catalog/register", &body);
+    }
+    for (name, nodes) in [("wide", "host-"), ("narrow", "host-2")] {
+        let rules = format!(
+            r#"node_prefix "{nodes}" {{ policy = "read" }} service "web" {{ policy = "read" }}"#
+        );
+        let policy = json!({"Name": name, "Rules": rules});
+        send(&cluster["A"], "PUT", "/v1/acl/policy", &policy);
+    }
+}
+
+/// Reads `web` with several tokens at `client`, which must get one whole list from `server` for each set of permissions.
+fn watch_with_several_tokens(cluster: &Cluster, client: &str, server: &str, params: &str) {
+    let with_policy = |name| json!({"Policies": [{"Name": name}]});
+    let create = |policy| send(&cluster["A"], "PUT", "/v1/acl/token", &with_policy(policy)).json();
+    let field = |token: &Value, name: &str| token[name].as_str().expect("text").to_owned();
+    let read = |token: &Value| {
+        let secret = field(token, "SecretID");
+        cluster[client].get(&format!("/v1/health/service/web?{params}&token={secret}"))
+    };
+    let rows = |token: &Value| read(token).json().as_array().map(Vec::len);
+
+    let tokens = ["wide", "wide", "narrow", "narrow", "wide"].map(create);
+    let [first, second, third, fourth, _] = &tokens;
+    let found = [first, second, third, fourth, first, third].map(rows);
+    assert_eq!(found, [3, 3, 2, 2, 3, 2].map(Some));
+    assert_eq!(replies(cluster, &[server], "whole"), 2);
+
+    let path = |token| format!("/v1/acl/token/{}", field(token, "AccessorID"));
+    send(&cluster["A"], "PUT", &path(first), &with_policy("narrow"));
+    send(&cluster["A"], "DELETE", &path(second), &Value::Null);
+    eventually("both tokens have lost their permissions", || {
+        match (rows(first), read(second).status) {
+            (Some(2), 403) => Ok(()),
+            found => Err(format!("{found:?}")),
+        }
+    });
+    assert_eq!(rows(&tokens[4]), Some(3));
+}
+
+#[test]
+fn tokens_with_the_same_permissions_share_a_copy() {
+    let mut cluster = Cluster::new();
+    server_and_client_with_acls(&mut cluster);
+    watch_with_several_tokens(&cluster, "B", "A", "index=1");
+}
+
+#[test]
+#[ignore = "make test-all"]
+fn cached_results_of_tokens_with_the_same_permissions_share_a_copy() {
+    let mut cluster = Cluster::new();
+    server_and_client_with_acls(&mut cluster);
+    watch_with_several_tokens(&cluster, "B", "A", "cached");
+}
+
+#[test]
+#[ignore = "make test-all"]
+fn tokens_with_the_same_permissions_share_a_list_of_another_datacenter() {
+    let mut cluster = Cluster::new();
+    server_and_client_with_acls(&mut cluster);
+    let a = cluster.address("A");
+    let e = cluster.address("E");
+    cluster["E"].set_common_flags(&[METRICS, "-datacenter=dc2"]);
+    cluster["E"].start(&["-server", "-bootstrap", "-retry-join-wan", &a]);
+    cluster["E"].wait_until_up();
+    cluster["F"].start(&["-datacenter=dc2", "-retry-join", &e]);
+    cluster["F"].wait_for_leader();
+    let nodes = format!("/v1/catalog/nodes?dc=dc1&token={ROOT}");
+    send(&cluster["F"], "GET", &nodes, &Value::Null);
+
+    watch_with_several_tokens(&cluster, "F", "E", "index=1&dc=dc1");
+}
+
+#[test]
+#[ignore = "make test-e2e"]
+fn tokens_share_a_copy_from_a_server_of_the_last_release() {
+    let mut cluster = Cluster::new();
+    cluster["A"].set_program(&released_agent(LAST_RELEASE));
+    server_and_client_with_acls(&mut cluster);
+    watch_with_several_tokens(&cluster, "B", "A", "index=1");
 }
 
 #[test]

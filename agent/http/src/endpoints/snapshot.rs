@@ -153,6 +153,7 @@ async fn leader_contact(context: &Context, request: &Request) -> Result<Reply<()
             known_leader: false,
             last_contact: NEVER,
             filtered: false,
+            list: None,
         }),
     }
 }

@@ -35,10 +35,8 @@ type Others = BTreeMap<RaftId, ServerLimits>;
 impl Server {
     /// Answers [`Request::ServerLimits`].
     pub(crate) fn server_limits(&self) -> ServerLimits {
-        // In a simulation, do not read the host's memory size, because results must not depend on the machine.
-        let is_real = self.env.disk.wants_threads();
         ServerLimits {
-            memory_bytes: is_real.then(agent_env::memory_limit).flatten(),
+            memory_bytes: super::memory_limit(&self.env)(),
             has_history: self.state_limits.load().history.is_some(),
         }
     }

@@ -1,15 +1,15 @@
 //! The lists that other agents watch on this server.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
-use tokio::sync::{Mutex, OwnedSemaphorePermit};
+use tokio::sync::Mutex;
 use uuid::Uuid;
 
-use super::hash;
-use super::kept::Kept;
 use super::versions::Versions;
+use super::{UNUSED_TIME_MAX, hash};
+use crate::bounded_cache::{BoundedCache, MemoryLimit, Reservation};
 use crate::route::found::Source;
-use crate::{Caller, Found, Reply, Scope, Server};
+use crate::{Caller, Found, Scope, Server, Version};
 use agent_metrics::{Counter, Metrics};
 use agent_raft::IndexCache;
 use agent_rpc::{ListUpdate, ListVersion, WatchReply};
@@ -22,7 +22,7 @@ const ROWS_MIN: usize = 2;
 const LIST_BYTES: usize = 1024;
 
 pub(crate) struct WatchedLists {
-    lists: Kept<List>,
+    lists: BoundedCache<Uuid, List>,
     whole_replies: Counter,
     patch_replies: Counter,
 }
@@ -44,34 +44,17 @@ struct List {
 
 struct Content {
     versions: Versions,
-    /// The source from which the newest version was built.
-    origin: Origin,
+    /// The source from which the newest version was built. It omits the permissions, which are part of the list's key.
+    origin: Version,
     filtered: bool,
-    _memory: OwnedSemaphorePermit,
-}
-
-/// The source of a list's answer. Reads with the same origin have the same answer.
-enum Origin {
-    /// This server's state, with the index of the answer's last change.
-    State(u64),
-    Reply(Weak<Reply>),
-}
-
-impl Origin {
-    fn is_same(&self, other: &Self) -> bool {
-        match (self, other) {
-            (Self::State(own), Self::State(other)) => own == other,
-            (Self::Reply(own), Self::Reply(other)) => own.ptr_eq(other),
-            _ => false,
-        }
-    }
+    _memory: Reservation,
 }
 
 impl WatchedLists {
-    pub(crate) fn new(metrics: &Metrics) -> Self {
+    pub(crate) fn new(memory_limit: MemoryLimit, metrics: &Metrics) -> Self {
         let replies = |kind| metrics.counter("rpc.watch.replies", &[("kind", kind)]);
         Self {
-            lists: Kept::default(),
+            lists: BoundedCache::new(UNUSED_TIME_MAX).with_memory_limit(memory_limit),
             whole_replies: replies("whole"),
             patch_replies: replies("changes"),
         }
@@ -80,7 +63,7 @@ impl WatchedLists {
     pub(crate) fn watcher(&self, copy: Option<ListVersion>) -> Watcher {
         Watcher {
             copy,
-            _list: copy.and_then(|copy| self.lists.get(copy.list)),
+            _list: copy.and_then(|copy| self.lists.get(&copy.list)),
         }
     }
 }
@@ -97,7 +80,7 @@ impl Server {
     ) -> Option<WatchReply> {
         let watched = &self.watched_lists;
         let key = key_of(scope, query, found);
-        let list = match watched.lists.get(key) {
+        let list = match watched.lists.get(&key) {
             Some(list) => list,
             None => self.begin_list(key, query, found).await?,
         };
@@ -105,13 +88,16 @@ impl Server {
         let (index, origin) = match found.source() {
             Source::State(store, _) => {
                 let indexes = list.indexes.get(store, query).await;
-                (indexes.shown, Origin::State(indexes.changed))
+                (indexes.shown, Version::State(indexes.changed, None))
             }
-            Source::Reply(reply) => (reply.index, Origin::Reply(Arc::downgrade(reply))),
+            Source::Reply(reply) => (reply.index, found.version(query)),
         };
 
         let mut content = list.content.lock().await;
-        if !(content.as_ref()).is_some_and(|content| content.origin.is_same(&origin)) {
+        if content
+            .as_ref()
+            .is_none_or(|content| content.origin != origin)
+        {
             if found.is_large(query) {
                 agent_env::move_to_pool().await;
             }
@@ -121,7 +107,7 @@ impl Server {
             versions, filtered, ..
         }) = &*content
         else {
-            watched.lists.remove(key);
+            watched.lists.remove(&key, &list);
             return None;
         };
 
@@ -158,18 +144,18 @@ impl Server {
         if rows > SMALL_ROWS_MAX {
             drop(lists.reserve(LIST_BYTES + rows * found.row_bytes(query))?);
         }
-        let list = List {
+        let list = || List {
             content: Mutex::default(),
             indexes: self.shared.index_cache(query),
         };
-        Some(lists.insert(key, list))
+        Some(lists.get_or_insert_with(key, list))
     }
 
     /// Adds `found` as the newest version. `None` if there is no memory for it.
     fn next_content(
         &self,
         before: Option<Content>,
-        origin: Origin,
+        origin: Version,
         query: &Query,
         found: &Found,
     ) -> Option<Content> {
@@ -193,11 +179,16 @@ impl Server {
     }
 }
 
-/// The cache key of a list. Watchers with the same key may read the same rows. If another server has already filtered the reply,
-/// the key contains the caller's token, because this server does not know which permissions were applied.
+/// The cache key of a list, which is also its ID. Watchers with the same key may read the same rows.
+///
+/// If another server has filtered the reply, this server does not know which permissions were applied. The key then contains
+/// that server's ID of the list, or else the caller's token.
 fn key_of(scope: &Scope, query: &Query, found: &Found) -> Uuid {
     match found.source() {
         Source::State(_, permissions) => hash(&(query, "state", permissions.digest_for(query))),
+        Source::Reply(reply) if let Some(list) = reply.list => {
+            hash(&(query, "list", list, &scope.remote_datacenter))
+        }
         Source::Reply(_) => {
             let secret = match &scope.caller {
                 Caller::Agent => None,

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use crate::route::found::decoded_bytes;
+use agent_raft::transport::MAX_FRAME;
 use agent_rpc::ListUpdate;
 use agent_state::{Answer, Patch};
 
@@ -14,7 +15,7 @@ pub(super) struct Versions {
     newest: Arc<Answer>,
     /// The number of the newest version.
     number: u64,
-    /// The patches, oldest first. Together, they have no more rows than the list.
+    /// The patches, oldest first. Together, they have no more rows than the list, and fit into one reply.
     patches: VecDeque<Arc<Patch>>,
     patch_rows: usize,
     patch_bytes: usize,
@@ -57,7 +58,9 @@ impl Versions {
         self.patch_rows += patch.rows();
         self.patch_bytes += decoded_bytes(patch.rows(), &patch);
         self.patches.push_back(Arc::new(patch));
-        while (self.patches.len() > PATCHES_MAX || self.patch_rows > rows)
+        while (self.patches.len() > PATCHES_MAX
+            || self.patch_rows > rows
+            || self.patch_bytes > MAX_FRAME)
             && let Some(oldest) = self.patches.pop_front()
         {
             self.patch_rows -= oldest.rows();
@@ -107,6 +110,18 @@ mod tests {
         let found = [newest + 1, newest, newest - 256, newest - 257];
         let found = found.map(|copy| patches(&versions, copy));
         assert_eq!(found, [None, Some(0), Some(256), None]);
+    }
+
+    #[test]
+    fn patches_never_exceed_a_frame() {
+        let large: Arc<str> = "x".repeat(MAX_FRAME / 2).into();
+        let small = || vec![Arc::from("a"); 10];
+        let mut versions = Versions::new(Answer::Keys(small()), 0);
+        for _ in 0..2 {
+            versions.push(Answer::Keys([small(), vec![large.clone()]].concat()));
+            versions.push(Answer::Keys(small()));
+        }
+        assert_eq!([0, 1].map(|copy| patches(&versions, copy)), [None, Some(3)]);
     }
 
     #[test]

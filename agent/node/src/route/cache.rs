@@ -3,7 +3,6 @@
 //! Each entry has a task that keeps it up to date with a blocking query. While no server with a leader answers, the
 //! entry keeps its last result, and its age grows.
 
-mod entries;
 mod known;
 
 use std::sync::Arc;
@@ -11,18 +10,21 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::CALL_TIMEOUT;
 use super::forwarded::Key;
 use super::stale::{is_current, only_current};
+use crate::bounded_cache::{BoundedCache, MemoryLimit, Reservation};
 use crate::limits::Operation;
-use crate::{Error, Found, LimitedBy, ReadOptions, Reply, Route};
+use crate::{Error, Found, LimitedBy, ReadOptions, Reply, Route, Scope};
 use agent_env::Backoff;
 use agent_state::Query;
-use entries::Entries;
 use known::Known;
+
+/// Maximum number of entries.
+const ENTRIES_MAX: usize = 4096;
 
 /// Maximum size of a cached query, including its token. The server also keeps copies of the query while the entry exists.
 const KEY_BYTES_MAX: usize = 2048;
@@ -53,11 +55,13 @@ pub struct CacheControl {
 }
 
 /// The agent cache.
-#[derive(Default)]
-pub(crate) struct Cache(Mutex<Entries<Key, Arc<Entry>>>);
+pub(super) type Cache = BoundedCache<Key, Entry>;
 
-struct Entry {
+pub(super) struct Entry {
+    /// The channel closes when the refresh task ends.
     state: watch::Receiver<State>,
+    /// The memory of the result. Rows that are shared with other entries count in full, because any entry may outlive the others.
+    memory: Mutex<Option<Reservation>>,
     _refresh: AbortOnDropHandle<()>,
 }
 
@@ -69,42 +73,47 @@ enum State {
     Failed(Error),
 }
 
-impl Entry {
-    /// Whether `state` belongs to this entry, and not to an earlier entry with the same key.
-    fn has(&self, state: &watch::Sender<State>) -> bool {
-        self.state.same_channel(&state.subscribe())
-    }
+pub(super) fn new(memory_limit: MemoryLimit) -> Cache {
+    Cache::new(UNUSED_TIME_MAX)
+        .with_entries_max(ENTRIES_MAX)
+        .with_memory_limit(memory_limit)
 }
 
 impl Cache {
-    /// Drops all entries, and ends their tasks.
-    pub(crate) fn clear(&self) {
-        *self.0.lock() = Entries::default();
+    /// The entry that `state` belongs to, unless it has left the cache.
+    fn entry_of(&self, key: &Key, state: &watch::Sender<State>) -> Option<Arc<Entry>> {
+        self.peek(key..=key)
+            .filter(|entry| entry.state.same_channel(&state.subscribe()))
     }
 
-    /// Sets the size of the entry that `state` belongs to.
-    fn resize_entry(&self, key: &Key, state: &watch::Sender<State>, bytes: usize) {
-        let mut entries = self.0.lock();
-        if entries.peek(key).is_some_and(|slot| slot.value.has(state)) {
-            entries.resize(key, bytes);
-        }
+    /// Reserves memory for the new result of an entry. Returns whether there is enough.
+    fn resize_entry(&self, key: &Key, state: &watch::Sender<State>, bytes: usize) -> bool {
+        self.entry_of(key, state).is_some_and(|entry| {
+            let mut memory = entry.memory.lock();
+            // Release the memory of the previous result first.
+            *memory = None;
+            *memory = self.reserve(bytes);
+            memory.is_some()
+        })
     }
 
-    /// Removes the entry that `state` belongs to, if `is_due` returns true for the time of its last read. The entry's refresh
-    /// task ends when its last reader is gone.
-    fn forget_entry(
-        &self,
-        key: &Key,
-        state: &watch::Sender<State>,
-        is_due: impl Fn(Instant) -> bool,
-    ) {
-        let mut entries = self.0.lock();
-        if entries
-            .peek(key)
-            .is_some_and(|slot| is_due(slot.used) && slot.value.has(state))
-        {
-            entries.remove(key);
+    /// Removes an entry from the cache, and gives its readers a last state.
+    fn close_entry(&self, key: &Key, state: watch::Sender<State>, last: State) {
+        if let Some(entry) = self.entry_of(key, &state) {
+            self.remove(key, &entry);
         }
+        state.send_replace(last);
+    }
+}
+
+#[cfg(test)]
+impl crate::Router {
+    /// Reserves all free memory of the agent cache.
+    pub(crate) fn exhaust_cache(&self) -> Vec<Reservation> {
+        let sizes = (0..32).rev().map(|bit| 1 << bit);
+        sizes
+            .filter_map(|bytes| self.forwarded.cache.reserve(bytes))
+            .collect()
     }
 }
 
@@ -133,10 +142,25 @@ impl Route<'_> {
         };
         let is_hit = has_result(&changes.borrow());
 
-        // These waits fail only when the node shuts down.
-        let _ = timeout(options.wait, changes.wait_for(has_result))
-            .await
-            .map(drop);
+        let until = Instant::now() + options.wait;
+        let is_closed = matches!(
+            timeout_at(until, changes.wait_for(has_result)).await,
+            Ok(Err(_))
+        );
+        if is_closed {
+            // The cache has no memory for the result, so wait at a server instead.
+            drop((entry, changes));
+            return Box::pin(async move {
+                let options = ReadOptions {
+                    wait: until.saturating_duration_since(Instant::now()),
+                    ..options.clone()
+                };
+                self.read_forwarded(query, &options).await
+            })
+            .await;
+        }
+
+        // This wait fails only when the node shuts down.
         let loaded = changes
             .wait_for(|state| !matches!(state, State::Loading))
             .await
@@ -184,30 +208,35 @@ impl Route<'_> {
     /// The entry for a query, which is created if necessary; `None` if the query is too long.
     fn cache_entry(&self, query: &Query) -> Result<Option<Arc<Entry>>, Error> {
         let key = self.key_of(query, &ReadOptions::default());
-        let mut entries = self.router.forwarded.cache.0.lock();
-        if let Some(entry) = entries.read(&key, Instant::now()) {
-            return Ok(Some(entry.clone()));
+        let cache = &self.router.forwarded.cache;
+        if let Some(entry) = cache.get(&key) {
+            return Ok(Some(entry));
         }
         self.check_rate_limit(|| Operation::of_query(query))?;
         if key.bytes() > KEY_BYTES_MAX {
             return Ok(None);
         }
 
-        let (sender, state) = watch::channel(State::Loading);
-        let router = self.router.clone();
-        let scope = self.scope.clone();
-        let own_key = key.clone();
-        let query = query.clone();
-        let refresh = async move { router.route(&scope).refresh(&own_key, &query, sender).await };
-        let entry = Arc::new(Entry {
-            state,
-            _refresh: AbortOnDropHandle::new(tokio::spawn(self.router.env.threads.pooled(refresh))),
-        });
-        entries.insert(key, entry.clone(), Instant::now());
-        Ok(Some(entry))
+        let create = || self.start_entry(key.clone(), query.clone());
+        Ok(Some(cache.get_or_insert_with(key.clone(), create)))
     }
 
-    /// Keeps an entry up to date until it is evicted, or its token is denied.
+    fn start_entry(&self, key: Key, query: Query) -> Entry {
+        let (sender, state) = watch::channel(State::Loading);
+        let router = self.router.clone();
+        let scope = Scope {
+            is_cached: true,
+            ..self.scope.clone()
+        };
+        let refresh = async move { router.route(&scope).refresh(&key, &query, sender).await };
+        Entry {
+            state,
+            memory: Mutex::default(),
+            _refresh: AbortOnDropHandle::new(tokio::spawn(self.router.env.threads.pooled(refresh))),
+        }
+    }
+
+    /// Keeps an entry up to date until it is evicted, its token is denied, or there is no memory for its result.
     async fn refresh(self, key: &Key, query: &Query, state: watch::Sender<State>) {
         let cache = &self.router.forwarded.cache;
         let mut pauses = PAUSES;
@@ -226,9 +255,7 @@ impl Route<'_> {
             let next = match (read, &known) {
                 (Ok(reply), known) => Known::after_reply(known.as_ref(), reply, now),
                 (Err(error @ Error::Denied(_)), _) | (Err(error), None) => {
-                    cache.forget_entry(key, &state, |_| true);
-                    state.send_replace(State::Failed(error));
-                    return;
+                    return cache.close_entry(key, state, State::Failed(error));
                 }
                 (Err(_), Some(known)) => known.after_failure(now),
             };
@@ -238,12 +265,11 @@ impl Route<'_> {
             let has_changed = known.is_none_or(|known| {
                 known.reply.index != next.reply.index || known.refilterings != next.refilterings
             });
-            if has_changed {
-                cache.resize_entry(key, &state, next.bytes());
+            if has_changed && !cache.resize_entry(key, &state, next.bytes()) {
+                return cache.close_entry(key, state, State::Known(next));
             }
             state.send_replace(State::Known(next.clone()));
             known = Some(next);
-            cache.forget_entry(key, &state, |used| used.elapsed() > UNUSED_TIME_MAX);
 
             if is_current && has_changed {
                 pauses.reset();

@@ -14,8 +14,9 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::CALL_TIMEOUT;
-use super::cache::Cache;
+use super::cache::{self, Cache};
 use super::stale::LastFound;
+use crate::bounded_cache::MemoryLimit;
 use crate::{Caller, Consistency, Error, Found, ReadOptions, Reply, Route, Router};
 use agent_rpc::Request;
 use agent_state::Query;
@@ -34,16 +35,16 @@ type PendingRead = BoxFuture<'static, Result<Arc<Reply>, Error>>;
 pub(crate) struct ForwardedReads {
     /// The latest request in flight for each blocking query, with the time at which it will time out.
     in_flight: Mutex<BTreeMap<Key, (Instant, WeakShared<PendingRead>)>>,
-    pub(crate) cache: Cache,
+    pub(super) cache: Cache,
     pub(super) last_found: LastFound,
     whole_catalog_reads: Arc<Semaphore>,
 }
 
-impl Default for ForwardedReads {
-    fn default() -> Self {
+impl ForwardedReads {
+    pub(super) fn new(memory_limit: MemoryLimit) -> Self {
         Self {
             in_flight: Mutex::default(),
-            cache: Cache::default(),
+            cache: cache::new(memory_limit),
             last_found: LastFound::default(),
             whole_catalog_reads: Arc::new(Semaphore::new(WHOLE_CATALOG_READS_MAX)),
         }

@@ -232,6 +232,7 @@ impl Found {
             known_leader: self.known_leader,
             last_contact: self.last_contact,
             filtered,
+            list: None,
         }
     }
 }

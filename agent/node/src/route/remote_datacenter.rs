@@ -11,7 +11,6 @@ use tokio::time::Instant;
 use super::stale::{is_current, only_current};
 use super::{Attempts, CALL_TIMEOUT};
 use crate::limits::Operation;
-use crate::list_watch::is_watch;
 use crate::{Caller, Consistency, Datacenter, Error, ReadOptions, Reply, Route, Scope};
 use agent_acl::TokenRules;
 use agent_rpc::{Answer, Call as _, Request, Response, call};
@@ -46,7 +45,7 @@ impl Route<'_> {
     ) -> Result<Answer, Error> {
         let (mut servers, forwarded) = self.next_servers(datacenter)?;
         let first = request();
-        if forwarded || !is_watch(&first) {
+        if forwarded || !self.is_watch(&first) {
             let answer = self.ask_in_turn(&servers, forwarded, datacenter, request, deadline);
             return answer.await;
         }
@@ -55,7 +54,7 @@ impl Route<'_> {
         let all_moves = &self.router.remote_watch_moves;
         let moves = &all_moves[crc32c::crc32c(datacenter.as_bytes()) as usize % all_moves.len()];
         let moved = moves.load(Ordering::Relaxed);
-        let pick = (self.router.pick_server(servers.len(), &first) + moved) % servers.len();
+        let pick = (self.pick_server(servers.len(), &first) + moved) % servers.len();
         servers.sort_unstable();
         servers.rotate_left(pick);
 

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use serde::Serialize;
-use tokio::time::{Instant, sleep_until};
 
 use super::instances::InstanceCounts;
 use super::summary::{Summary, summaries};
@@ -21,7 +20,7 @@ use crate::error::Error;
 use crate::request::{Params, Request};
 use crate::response::{Body, Response};
 use crate::result_filter::ResultFilter;
-use agent_node::WholeCatalog;
+use agent_node::{BoundedCache, WholeCatalog};
 use agent_state::entries::central_config::Modes;
 use agent_state::entries::gateways::{API, INGRESS, TERMINATING};
 use agent_state::filter::schema;
@@ -41,55 +40,34 @@ const UNUSED_TIME_MAX: Duration = Duration::from_secs(120);
 
 type SharedSummary = Arc<Summary<'static>>;
 
-/// The summaries of the whole catalog. Cloning is cheap.
-#[derive(Clone, Default)]
-pub(crate) struct SummaryCache(Arc<Mutex<Option<Cached>>>);
+/// Keyed by lower-case name. Each value has the service's version and one summary for each spelling of its name.
+type Services = BTreeMap<Arc<str>, ([u64; 2], Vec<SharedSummary>)>;
 
-struct Cached {
-    used: Instant,
-    /// Keyed by lower-case name. Each value has the service's version and one summary for each spelling of its name.
-    services: BTreeMap<Arc<str>, ([u64; 2], Vec<SharedSummary>)>,
+/// The summaries of the whole catalog.
+pub(crate) struct SummaryCache(BoundedCache<(), Mutex<Services>>);
+
+impl Default for SummaryCache {
+    fn default() -> Self {
+        Self(BoundedCache::new(UNUSED_TIME_MAX))
+    }
 }
 
 impl SummaryCache {
     /// The summaries of all services in this state, in no particular order.
     fn of(&self, store: WholeCatalog<'_>) -> Vec<SharedSummary> {
-        let mut cached = self.0.lock();
-        if cached.is_none() {
-            tokio::spawn(self.clone().drop_when_unused());
-        }
-        let mut before = cached
-            .take()
-            .map(|cached| cached.services)
-            .unwrap_or_default();
-        let services = store.service_versions().into_iter().map(|(name, version)| {
+        let cached = self.0.get_or_insert_with((), Mutex::default);
+        let mut services = cached.lock();
+        let mut before = std::mem::take(&mut *services);
+        for (name, version) in store.service_versions() {
             let known = before.remove(&name).filter(|(known, _)| *known == version);
             let current = known.unwrap_or_else(|| (version, summaries_of(store, &name)));
-            (name, current)
-        });
-        let services = services.collect();
-        let used = Instant::now();
-        let services = cached.insert(Cached { used, services }).services.values();
+            services.insert(name, current);
+        }
+
         services
+            .values()
             .flat_map(|(_, summaries)| summaries.clone())
             .collect()
-    }
-
-    async fn drop_when_unused(self) {
-        let mut end = Instant::now() + UNUSED_TIME_MAX;
-        loop {
-            sleep_until(end).await;
-            // A pool thread may hold the lock for a long time, and this thread must not block on it.
-            let Some(mut cached) = self.0.try_lock() else {
-                end += UNUSED_TIME_MAX;
-                continue;
-            };
-            cached.take_if(|cached| cached.used.elapsed() >= UNUSED_TIME_MAX);
-            match &*cached {
-                Some(cached) => end = cached.used + UNUSED_TIME_MAX,
-                None => return,
-            }
-        }
     }
 }
 

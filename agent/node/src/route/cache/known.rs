@@ -106,6 +106,7 @@ mod tests {
             known_leader: silence == 0,
             last_contact: Duration::from_secs(silence),
             filtered: false,
+            list: None,
         })
     }
 
