@@ -5,6 +5,7 @@ use agent_test_cluster::start_node;
 use super::*;
 use crate::request::Request;
 use crate::server::http1::Http1Stream;
+use crate::{Context, endpoint_of};
 
 async fn parts() -> Parts {
     let node = start_node(&Arc::default(), 1, json!({})).await;
