@@ -179,7 +179,7 @@ fn unix_ms(text: &str) -> Result<u64, Error> {
     ))
 }
 
-/// Proposes a history command, but only if the history is enabled. A 0.3.0 server would stop if it received this command.
+/// Proposes a history command, but only if the history is enabled.
 async fn change(
     context: &Context,
     params: &Params,

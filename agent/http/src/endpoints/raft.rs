@@ -152,14 +152,11 @@ async fn verify(context: &Context, request: &Request) -> Result<Response, Error>
     check_scope(&request.params)?;
     let report = context.node().verify_state().await?;
 
-    // Do not fail on an error here, for example from an older leader: the state comparison is useful on its own.
+    // Do not fail on an error here: the state comparison is useful on its own.
     let files = context.node().verify_files().await;
     let with_files = |state: ServerState| {
         let files = match &files {
             Ok(files) => files.get(&state.raft_id).cloned(),
-            Err(agent_node::Error::Refused(_)) => Some(FileState::Unchecked(
-                "the leader runs a release before 0.7.0".to_owned(),
-            )),
             Err(error) => Some(FileState::Unchecked(error.to_string())),
         };
         let absent = || FileState::Unchecked("the server was removed during the check".to_owned());

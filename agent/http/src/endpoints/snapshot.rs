@@ -180,11 +180,6 @@ async fn raise_indexes(context: &Context, request: &Request) -> Result<Response,
                 "Invalid index-above: {other} is more than {INDEX_ABOVE_MAX}, and indexes never go down again: use the X-Consul-Index of the other cluster"
             )));
         }
-        if !context.node().servers_support(Feature::IndexOffset.tag()) {
-            return Err(Error::bad_request(
-                "a server runs a release before 0.4.0: upgrade it first",
-            ));
-        }
         context
             .apply(Command::Restore(RestoreCommand::RaiseIndexes { above }))
             .await?;
@@ -254,16 +249,9 @@ async fn restore(context: &Context, request: &Request) -> Result<Response, Error
     // Free the encoded state first, because the commit builds the new state while the old one and the parts are still in memory.
     let bytes = state.len();
     drop(state);
-    match index_floor(&position, &own) {
-        Some(above) if context.node().servers_support(Feature::IndexOffset.tag()) => {
-            let raise = RestoreCommand::RaiseIndexes { above };
-            context.apply(Command::Restore(raise)).await?;
-        }
-        Some(_) => tracing::warn!(
-            target: "http",
-            "Indexes may be lower after this restore, because a server runs a release before 0.4.0: restart programs that use blocking queries, or they miss changes until their queries time out"
-        ),
-        None => {}
+    if let Some(above) = index_floor(&position, &own) {
+        let raise = RestoreCommand::RaiseIndexes { above };
+        context.apply(Command::Restore(raise)).await?;
     }
 
     let commit = RestoreCommand::Commit { id, parts, crc32c };
