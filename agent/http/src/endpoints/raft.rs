@@ -204,3 +204,21 @@ fn compared(server: ServerState, files: FileState) -> ComparedServer {
         files_detail,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn server_without_a_name_is_shown_as_unknown() {
+        let server = RaftServer {
+            id: Uuid::nil(),
+            node: String::new(),
+            address: ([127, 0, 0, 1], 8300).into(),
+            leader: false,
+            voter: false,
+            last_index: 9,
+        };
+        assert_eq!(entry(server).node, "(unknown)");
+    }
+}

@@ -49,7 +49,10 @@ async fn agent_self_returns_configuration_member_and_stats() {
         (&tags["role"][..], &tags["build"][..]),
         ("consul", agent_types::version::BUILD)
     );
-    let got = bench.get("/v1/agent/self").await.json();
+    let mut got = bench.get("/v1/agent/self").await.json();
+    let stats = got["Stats"].take();
+    assert_eq!(stats["raft"], json!(bench.node.info()["raft"]));
+    assert_eq!(stats["raft"]["num_peers"], "0");
     let member = json!({
         "Name": "a", "Addr": "127.0.0.1", "Port": 8301, "Tags": tags, "Status": 1,
         "ProtocolMin": 1, "ProtocolMax": 5, "ProtocolCur": 2, "DelegateMin": 2, "DelegateMax": 5, "DelegateCur": 4,
@@ -65,11 +68,10 @@ async fn agent_self_returns_configuration_member_and_stats() {
             "DebugConfig": {"BindAddr": "127.0.0.1"},
             "Coord": {"Vec": [0.0, 0.0, 0.0, 0.0, 0.0, 0.0, 0.0, 0.0], "Error": 1.5, "Adjustment": 0.0, "Height": 1e-5},
             "Member": member,
-            "Stats": bench.node.info(),
+            "Stats": null,
             "Meta": {"rack": "1", "consul-network-segment": "", "consul-version": agent_types::version::VERSION},
         })
     );
-    assert_eq!(got["Stats"]["raft"]["num_peers"], "0");
 
     let client = bench.add_client(2, json!({})).await;
     client.put("/v1/agent/leave", "").await.is(200, "");

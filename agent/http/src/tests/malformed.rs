@@ -4,7 +4,7 @@
 use serde_json::Map;
 
 use super::*;
-use crate::endpoints;
+use crate::{Endpoint, endpoints};
 use agent_env::{Random as _, SeededRandom};
 use agent_state::Answer;
 
@@ -192,6 +192,31 @@ async fn state(bench: &TestServer) -> Vec<Answer> {
     queries.iter().map(|query| store.query(query)).collect()
 }
 
+/// A server with its state at the last comparison.
+struct Watched {
+    bench: TestServer,
+    raft: agent_raft::Inspector,
+    state: Vec<Answer>,
+}
+
+impl Watched {
+    async fn start() -> Self {
+        let bench = TestServer::new().await;
+        let raft = bench.node.inspector().unwrap();
+        let state = state(&bench).await;
+        Self { bench, raft, state }
+    }
+
+    /// Whether the state has changed since the last call. Reading the state is slow, so this first asks Raft.
+    async fn has_changed(&mut self) -> bool {
+        if self.raft.observe().unwrap().is_none() {
+            return false;
+        }
+        let before = std::mem::replace(&mut self.state, state(&self.bench).await);
+        before != self.state
+    }
+}
+
 /// Sends one request and returns the status, headers and body. The connection must not close without a response.
 async fn ask(
     bench: &TestServer,
@@ -245,52 +270,41 @@ const CONSULS: &[&str] = &[
 #[tokio::test(start_paused = true)]
 async fn malformed_requests_are_refused_and_change_nothing() {
     let mut refused = 0;
-    for (number, (pattern, methods)) in endpoints().enumerate() {
-        // Skip streaming endpoints, whose responses never end.
-        if matches!(pattern, "/v1/agent/monitor" | "/v1/agent/metrics/stream") {
-            continue;
-        }
-        for method in methods {
-            let mut bench = TestServer::new().await;
-            let mut before = state(&bench).await;
-            let maker = Maker(SeededRandom::new(number as u64));
-            for _ in 0..EACH {
-                let rest = if pattern.ends_with('/') {
-                    maker.one(&PATHS)
-                } else {
-                    ""
-                };
-                let target = format!("{}{rest}{}", pattern, maker.params());
-                let body = maker.body();
-                let index = bench.last_index();
-                let (status, _, text) = ask(&bench, method, &target, &body).await;
-                let shown = String::from_utf8_lossy(&body[..body.len().min(200)]).into_owned();
-                let what = format!("{method} {target}\n{shown}\n-> {status} {text}");
-                assert!(status >= 200, "no answer: {what}");
-                if pattern == "/v1/agent/leave" && status == 200 {
-                    bench = TestServer::new().await;
-                    before = state(&bench).await;
-                    continue;
-                }
+    // The responses of streams never end.
+    for (number, endpoint) in endpoints()
+        .filter(|endpoint| !endpoint.is_stream)
+        .enumerate()
+    {
+        let Endpoint { method, path, .. } = *endpoint;
+        let mut watched = Watched::start().await;
+        let maker = Maker(SeededRandom::new(number as u64));
+        for _ in 0..EACH {
+            let rest = if path.ends_with('/') {
+                maker.one(&PATHS)
+            } else {
+                ""
+            };
+            let target = format!("{path}{rest}{}", maker.params());
+            let body = maker.body();
+            let (status, _, text) = ask(&watched.bench, method, &target, &body).await;
+            let shown = String::from_utf8_lossy(&body[..body.len().min(200)]).into_owned();
+            let what = format!("{method} {target}\n{shown}\n-> {status} {text}");
+            assert!(status >= 200, "no answer: {what}");
+            if status >= 500 {
+                let known = CONSULS.iter().any(|known| text.contains(known));
+                assert!(known, "not one of Consul's: {what}");
+            }
+            if path == "/v1/agent/leave" && status == 200 {
+                watched = Watched::start().await;
+            }
 
-                // Reading the state is slow, and it changes only through the log.
-                let mut is_changed = false;
-                if bench.last_index() != index {
-                    let after = state(&bench).await;
-                    is_changed = after != before;
-                    before = after;
-                }
-                if status >= 500 {
-                    let known = CONSULS.iter().any(|known| text.contains(known));
-                    assert!(known, "not one of Consul's: {what}");
-                }
-                if status >= 400 {
-                    refused += 1;
-                    assert!(!text.is_empty() || status == 404, "no reason: {what}");
-                    assert!(!is_changed, "a refused request changed the state: {what}");
-                } else if *method == "GET" {
-                    assert!(!is_changed, "a read changed the state: {what}");
-                }
+            let has_changed = watched.has_changed().await;
+            if status >= 400 {
+                refused += 1;
+                assert!(!text.is_empty() || status == 404, "no reason: {what}");
+                assert!(!has_changed, "a refused request changed the state: {what}");
+            } else if method == "GET" {
+                assert!(!has_changed, "a read changed the state: {what}");
             }
         }
     }
@@ -300,12 +314,18 @@ async fn malformed_requests_are_refused_and_change_nothing() {
 #[tokio::test(start_paused = true)]
 async fn every_route_refuses_other_methods_and_lists_the_allowed_ones() {
     let bench = TestServer::new().await;
-    for (pattern, methods) in endpoints() {
-        let target = format!("{}x", pattern.trim_end_matches(|c| c != '/'));
-        let target = if pattern.ends_with('/') {
-            target
+    let mut allowed = BTreeMap::<_, Vec<_>>::new();
+    for endpoint in endpoints() {
+        allowed
+            .entry(endpoint.path)
+            .or_default()
+            .push(endpoint.method);
+    }
+    for (path, methods) in allowed {
+        let target = if path.ends_with('/') {
+            format!("{path}x")
         } else {
-            pattern.to_owned()
+            path.to_owned()
         };
         for method in METHODS {
             if methods.contains(&method) {

@@ -178,15 +178,15 @@ async fn acl_filtered_responses_have_the_filtered_header() {
 #[tokio::test(start_paused = true)]
 async fn cluster_status_needs_a_token_except_on_a_leaderless_client_without_acls() {
     let path = "/v1/internal/ui/cluster";
-    for (config, in_outage) in [
-        (json!({}), 200),
-        (
-            json!({"acl": {"enabled": true, "default_policy": "deny"}}),
-            500,
-        ),
-    ] {
+    let acls = |policy: &str| json!({"acl": {"enabled": true, "default_policy": policy}});
+    // A client that only inherits the servers' policy reports the outage, and one that has it denies.
+    for (mut config, in_outage) in [(json!({}), 200), (acls("allow"), 500), (acls("deny"), 403)] {
         let server = TestServer::with_acls().await;
-        let client = server.add_client(2, config).await;
+        // A client with ACLs authorizes no join before it knows a server.
+        config["server"] = json!(false);
+        let client = server.start_other(2, config).await;
+        server.put("/v1/agent/join/127.0.0.2", "").await.is(200, "");
+        settle().await;
         let user = server.user("").await;
         assert_eq!(client.with_token(&user.token).get(path).await.status, 403);
         let deleted = server.user(r#"operator = "read""#).await;
@@ -197,14 +197,18 @@ async fn cluster_status_needs_a_token_except_on_a_leaderless_client_without_acls
             .await
             .is(403, "ACL not found");
 
-        // Any caller can provoke a rate limit.
+        // Any caller can provoke a rate limit, so it must not count as an outage.
         let limit = json!({"Kind": "rate-limit", "Name": "global", "Config": {"Priority": true, "ReadRate": 0}});
         server
             .put("/v1/config", limit.to_string())
             .await
             .is(200, "true");
         settle().await;
-        assert_eq!(client.with_token("uncached").get(path).await.status, 429);
+        assert_eq!(
+            client.with_token(&user.token).get("/v1/kv/a").await.status,
+            429
+        );
+        assert_eq!(client.with_token("unknown").get(path).await.status, 403);
 
         server.node.shutdown().await;
         assert_eq!(

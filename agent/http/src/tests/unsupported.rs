@@ -2,24 +2,17 @@
 
 use super::pages::with_page;
 use super::*;
-use crate::endpoints;
+use crate::{Endpoint, endpoints};
 
 #[tokio::test(start_paused = true)]
 async fn acl_routes_report_that_acls_are_disabled() {
     let bench = TestServer::new().await;
     let mut asked = 0;
-    for (pattern, methods) in endpoints() {
-        let others = ["/v1/agent/token/", "/v1/internal/ui/oidc-auth-methods"];
-        if !pattern.contains("/acl/") && !others.contains(&pattern) {
-            continue;
-        }
-        for method in methods {
-            let path = if pattern.ends_with('/') {
-                format!("{pattern}x")
-            } else {
-                pattern.to_owned()
-            };
-            let got = bench.send(method, &path, "{}").await;
+    let others = ["/v1/agent/token/", "/v1/internal/ui/oidc-auth-methods"];
+    for &Endpoint { method, path, .. } in endpoints() {
+        if path.contains("/acl/") || others.contains(&path) {
+            let rest = if path.ends_with('/') { "x" } else { "" };
+            let got = bench.send(method, &format!("{path}{rest}"), "{}").await;
             got.is(401, "ACL support disabled");
             asked += 1;
         }
