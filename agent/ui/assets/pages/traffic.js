@@ -187,9 +187,7 @@ export default function traffic(context) {
     view: () => [
       heading("Traffic"),
       loaded(report, (data) => [
-        data.SilentServers.length > 0
-          ? notice("info", `No response from: ${data.SilentServers.join(", ")}.`)
-          : null,
+        data.SilentServers.length > 0 ? notice("info", `No response from: ${data.SilentServers.join(", ")}.`) : null,
         facts([...(usage.data ? quota(usage.data) : []), ["Requests counted", `last ${data.Seconds} s`]]),
         section("Limits", limits()),
         LISTS.map((list) =>
