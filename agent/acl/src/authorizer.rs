@@ -1,7 +1,7 @@
 //! Evaluates ACL rules.
 
-use std::collections::{BTreeMap, HashMap};
-use std::ops::Bound::{Included, Unbounded};
+use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Included, Unbounded};
 
 use super::{Access, Resource, Rules};
 use agent_state::name::fold;
@@ -36,7 +36,7 @@ impl DefaultPolicy {
 /// The rules for one kind of resource, by name and by prefix. An access level of `None` means `deny`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Names {
-    exact: HashMap<Box<str>, Option<Access>>,
+    exact: BTreeMap<Box<str>, Option<Access>>,
     prefixes: BTreeMap<Box<str>, Option<Access>>,
 }
 
@@ -59,8 +59,7 @@ impl Authorizer {
     pub(crate) fn digest(&self) -> [u8; 32] {
         let mut bytes = vec![self.default as u8];
         for (resource, names) in &self.resources {
-            let exact: BTreeMap<_, _> = names.exact.iter().collect();
-            let exact = exact.into_iter().map(|rule| (true, rule));
+            let exact = names.exact.iter().map(|rule| (true, rule));
             let prefixes = names.prefixes.iter().map(|rule| (false, rule));
             for (is_exact, (name, access)) in exact.chain(prefixes) {
                 let access = access.map(|access| access as u8);
@@ -217,6 +216,18 @@ impl Authorizer {
         is_covered && below.all(|(_, &grant)| is_granted(grant, access))
     }
 
+    /// See [`KeyFilter::deciding_len`](agent_state::KeyFilter::deciding_len).
+    pub(super) fn deciding_len(&self, key: &str) -> usize {
+        let Some(names) = self.resources.get(&Resource::Key) else {
+            return 0;
+        };
+        let normalized_key = without_extra_slashes(key);
+        let normalized_names = self.normalized_keys.as_ref().unwrap_or(names);
+        let extra_slashes = key.len() - normalized_key.len();
+        let as_normalized = normalized_names.deciding_len(&normalized_key) + extra_slashes;
+        names.deciding_len(key).max(as_normalized)
+    }
+
     /// Whether access is allowed to every name.
     pub fn allows_all(&self, resource: Resource, access: Access) -> bool {
         self.allows_below(resource, "", access)
@@ -300,6 +311,25 @@ impl Names {
             .get(name)
             .copied()
             .or_else(|| self.longest_prefix(name))
+    }
+
+    /// The number of leading bytes of `name` that decide which rule applies. Its neighbours among the rules share the most bytes
+    /// with it, so no other rule needs more.
+    fn deciding_len(&self, name: &str) -> usize {
+        let mut needed = 0;
+        for (rules, are_prefixes) in [(&self.exact, false), (&self.prefixes, true)] {
+            let before = rules
+                .range::<str, _>((Unbounded, Included(name)))
+                .next_back();
+            let after = rules.range::<str, _>((Excluded(name), Unbounded)).next();
+            for (rule, _) in before.into_iter().chain(after) {
+                let pairs = rule.bytes().zip(name.bytes());
+                let shared = pairs.take_while(|(a, b)| a == b).count();
+                let is_covered = are_prefixes && shared == rule.len();
+                needed = needed.max(shared + usize::from(!is_covered));
+            }
+        }
+        needed
     }
 
     /// Finds the rule with the longest matching prefix. Each iteration is one B-tree lookup.
@@ -441,6 +471,46 @@ mod tests {
                 wanted,
                 "{prefix}: {rules}"
             );
+        }
+    }
+
+    #[test]
+    fn keys_that_share_their_deciding_bytes_are_equally_readable() {
+        let mut keys = vec![String::new()];
+        for at in 0..121 {
+            keys.extend(["/", "a", "b"].map(|letter| format!("{}{letter}", keys[at])));
+        }
+        for rules in [
+            r#"key_prefix "a" { policy = "read" } key_prefix "a/b" { policy = "deny" }"#,
+            r#"key_prefix "" { policy = "read" } key "a/b" { policy = "deny" } key "b" { policy = "deny" }"#,
+            r#"key_prefix "" { policy = "read" } key_prefix "/a//" { policy = "deny" } key "a/b" { policy = "read" }"#,
+            r#"key_prefix "/" { policy = "read" } key_prefix "ab" { policy = "deny" } key "ba" { policy = "read" }"#,
+        ] {
+            let authorizer = by(&[rules], DefaultPolicy::Deny);
+            let may_read = |key: &str| authorizer.allows(Resource::Key, key, Read);
+            for key in &keys {
+                let Some(prefix) = key.get(..authorizer.deciding_len(key)) else {
+                    continue;
+                };
+                let mut alike = keys.iter().filter(|other| other.starts_with(prefix));
+                let wanted = may_read(key);
+                assert_eq!(
+                    alike.find(|other| may_read(other) != wanted),
+                    None,
+                    "{key}: {rules}"
+                );
+            }
+        }
+
+        let rules =
+            r#"key_prefix "app/" { policy = "read" } key_prefix "app/secret/" { policy = "deny" }"#;
+        let authorizer = by(&[rules], DefaultPolicy::Deny);
+        for (key, prefix) in [
+            ("app/123", "app/1"),
+            ("app/secret/1", "app/secret/"),
+            ("other", "o"),
+        ] {
+            assert_eq!(authorizer.deciding_len(key), prefix.len(), "{key}");
         }
     }
 

@@ -7,7 +7,7 @@ use std::sync::{Arc, LazyLock};
 use uuid::Uuid;
 
 use super::{Access, DefaultPolicy, Denied, ResolvedToken, Resource, SharedResolvedToken};
-use agent_state::{Answer, Outcome, Query, Store};
+use agent_state::{Answer, KeyFilter, KvPageQuery, KvReader, Outcome, Query, Store};
 
 /// The permissions of a caller. There is deliberately no default, so that code must choose a variant explicitly.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -115,6 +115,27 @@ impl Permissions {
         if sees_all { &[] } else { token.digest() }
     }
 
+    /// The caller as the reader of a page of keys.
+    pub fn kv_reader(&self, query: &KvPageQuery) -> KvReader<'_> {
+        let hides_keys =
+            |token: &&ResolvedToken| !token.may_below(Resource::Key, &query.prefix, Access::Read);
+        KvReader {
+            accessor: self.accessor(),
+            filter: self
+                .rules()
+                .filter(hides_keys)
+                .map(|token| token as &dyn KeyFilter),
+        }
+    }
+
+    /// As [`Store::rows_up_to`], for this caller. The permissions decide whether a cursor gets changes or a whole page.
+    pub fn rows_up_to(&self, store: &Store, query: &Query, enough: usize) -> usize {
+        if let Query::KvPage(query) = query {
+            return store.kv_page_rows(query, self.kv_reader(query), enough);
+        }
+        store.rows_up_to(query, enough)
+    }
+
     /// Whether another caller has the same permissions.
     pub fn are_same_as(&self, other: &Self) -> bool {
         match (self.rules(), other.rules()) {
@@ -146,8 +167,7 @@ impl Permissions {
         };
         // Filter before paginating; otherwise the page boundary could reveal a hidden key.
         if let Query::KvPage(page_query) = query {
-            let may_read = |key: &str| token.may(Resource::Key, key, Access::Read);
-            let (page, is_partial) = store.kv_page(page_query, self.digest_for(query), &may_read);
+            let (page, is_partial) = store.kv_page(page_query, self.kv_reader(page_query));
             return (Answer::KvPage(Box::new(page)), is_partial);
         }
         if let Query::Txn(ops) = query {

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::{Access, Authorizer, DefaultPolicy, Resource, Rules, template};
-use agent_state::{ANONYMOUS_ACCESSOR, Acl, AclGrants, AclToken};
+use agent_state::{ANONYMOUS_ACCESSOR, Acl, AclGrants, AclToken, KeyFilter};
 
 /// The rules of a token in serialised form. Servers send it to client agents, which have no ACL tables.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -163,10 +163,6 @@ impl ResolvedToken {
         })
     }
 
-    pub(super) fn digest(&self) -> &[u8] {
-        &self.digest
-    }
-
     /// The token's accessor ID.
     pub fn accessor(&self) -> Uuid {
         self.accessor
@@ -289,6 +285,20 @@ impl ResolvedToken {
         Denied(format!(
             "Permission denied: {who} lacks permission '{what}:{access}'{on}{hint}"
         ))
+    }
+}
+
+impl KeyFilter for ResolvedToken {
+    fn digest(&self) -> &[u8] {
+        &self.digest
+    }
+
+    fn may_read(&self, key: &str) -> bool {
+        self.may(Resource::Key, key, Access::Read)
+    }
+
+    fn deciding_len(&self, key: &str) -> usize {
+        self.authorizer.deciding_len(key)
     }
 }
 

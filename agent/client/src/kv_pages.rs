@@ -1,4 +1,4 @@
-//! Reads the keys with a prefix page by page, and follows their changes. Needs an agent of release 0.7.0 or later.
+//! Reads the keys with a prefix page by page, and follows their changes.
 
 use hyper::StatusCode;
 use serde::de::{DeserializeOwned, Error as _};
@@ -8,6 +8,9 @@ use super::{Client, Error, KvPair, escape_path, query};
 
 /// How long a blocking query waits. The timeout of the client must be longer.
 const WAIT: &str = "300s";
+
+/// Maximum number of times that a listing starts again within one call.
+const RESTARTS_MAX: usize = 2;
 
 /// A page of the entries with a prefix.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -50,6 +53,13 @@ struct PageJson<E> {
     cursor: String,
 }
 
+impl<E> PageJson<E> {
+    /// The part of the cursor that is the same in all pages that fit together.
+    fn view(&self) -> Option<&str> {
+        Some(self.cursor.split_once('-')?.1)
+    }
+}
+
 impl Client {
     /// Reads up to `size` entries below `prefix` whose keys sort after `after`. Pass an empty `after` for the first page.
     /// `params` are as for [`Client::kv_get`].
@@ -85,18 +95,20 @@ impl Client {
             ("index", index.as_str()),
             ("wait", WAIT),
         ];
-        let (mut first, index): (PageJson<E>, _) =
-            self.get_page(&path(prefix, &own, params)).await?;
+        let (mut first, mut index) = self.get_page(&path(prefix, &own, params)).await?;
 
         // Read the remaining pages without `stale`. A lagging server could return a page that is older than the cursor, and the
         // changes in between would never be reported.
         let mut params = params.to_vec();
         params.retain(|(name, _)| *name != "stale");
-        while !first.next.is_empty() {
-            let path = path(prefix, &[("page-after", &first.next)], &params);
-            let (page, _): (PageJson<E>, _) = self.get_page(&path).await?;
-            first.entries.extend(page.entries);
-            first.next = page.next;
+        let mut restarts = 0;
+        while !self.add_later_pages(prefix, &mut first, &params).await? {
+            if restarts == RESTARTS_MAX {
+                return Err(Error::UnstableListing);
+            }
+            restarts += 1;
+            let path = path(prefix, &[("changes-since", "")], &params);
+            (first, index) = self.get_page(&path).await?;
         }
 
         // Keep the first page's cursor, so that the next call returns the changes made while the later pages were read.
@@ -111,10 +123,30 @@ impl Client {
         })
     }
 
+    /// Adds the entries of the remaining pages to the first one. Returns false if a page does not fit, because it was read with
+    /// other permissions or under another leader.
+    async fn add_later_pages<E: DeserializeOwned>(
+        &self,
+        prefix: &str,
+        first: &mut PageJson<E>,
+        params: &[(&str, Option<&str>)],
+    ) -> Result<bool, Error> {
+        while !first.next.is_empty() {
+            let path = path(prefix, &[("page-after", &first.next)], params);
+            let (page, _): (PageJson<E>, _) = self.get_page(&path).await?;
+            if page.view() != first.view() {
+                return Ok(false);
+            }
+            first.entries.extend(page.entries);
+            first.next = page.next;
+        }
+        Ok(true)
+    }
+
     /// Fetches a page and returns it with its `X-Consul-Index`.
     async fn get_page<T: DeserializeOwned>(&self, path: &str) -> Result<(T, u64), Error> {
         let response = self.get(path).await?;
-        // Older agents ignore the paging parameters, and respond as to an ordinary KV read: with a 404 or a JSON array.
+        // Consul ignores the paging parameters, and responds as to an ordinary KV read: with a 404 or a JSON array.
         if response.status == StatusCode::NOT_FOUND || response.body.starts_with(b"[") {
             return Err(Error::Decode {
                 url: self.inner.endpoint.url(path),

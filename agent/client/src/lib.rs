@@ -164,6 +164,11 @@ pub enum Error {
         /// The JSON error.
         source: serde_json::Error,
     },
+    /// The pages of a listing did not fit together, in several attempts.
+    #[error(
+        "the leader or the token's permissions kept changing while the keys were read: try again"
+    )]
+    UnstableListing,
 }
 
 /// Formats a method as Go's client prints it: `Get`.

@@ -221,10 +221,11 @@ impl Consensus {
         let contacts = Arc::new(Contacts::default());
         let telemetry = Telemetry::new(metrics, env.clock.clone());
         let lease = Arc::new(Lease::new(options.election_timeout_max));
+        let incarnation = env.random.next_u64();
         let network = Arc::new(NetworkShared {
             env: env.clone(),
             identity: identity.clone(),
-            gate: Gate::new(env.random.next_u64(), epochs.clone(), log.reader()),
+            gate: Gate::new(incarnation, epochs.clone(), log.reader()),
             addresses: addresses.clone(),
             votes: Pool::new(
                 env.net.clone(),
@@ -242,7 +243,7 @@ impl Consensus {
             timeout: options.election_timeout_max * 2,
         });
 
-        let machine = StateMachine::new(shared, snapshots.clone(), epochs.clone());
+        let machine = StateMachine::new(shared, snapshots.clone(), epochs.clone(), incarnation);
         let reader = log.reader();
         // A server with data may have confirmed a leader just before it stopped, so it must neither vote nor campaign until that
         // lease has expired.

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::codec::WireLogId;
+use agent_state::Leadership;
 
 pub(super) mod store;
 
@@ -92,6 +93,19 @@ impl Epochs {
     /// The ID of the other cluster whose snapshot was restored last.
     pub(super) fn restored_from(&self) -> Option<Uuid> {
         self.restored_from.map(|(_, cluster)| cluster)
+    }
+
+    /// The leaderships that wrote a log that ends with `last`. The process `own` stands in for unknown leaders: it may lead without
+    /// having recorded that yet, and otherwise no other process arrives at the same leadership.
+    pub(super) fn leaderships(&self, last: WireLogId, own: Incarnation) -> Vec<Leadership> {
+        let mut epochs = self.up_to(last);
+        epochs.record_committed(last);
+        let leaderships = ranges(epochs.terms.iter()).map(|(term, indexes)| Leadership {
+            term,
+            leader: epochs.leader_of(term).unwrap_or(own),
+            indexes,
+        });
+        leaderships.collect()
     }
 
     /// Checks that the entry `id` does not conflict with any known committed entry. The check relies on terms never decreasing

@@ -54,7 +54,7 @@ pub use progress::{Stage, Stall};
 pub use recovery::QuorumRecovery;
 pub use scrub::FileState;
 pub use service::Service;
-pub use shared_store::{IndexCache, SharedStore};
+pub use shared_store::SharedStore;
 pub use status::{Role, Status, StatusWatch};
 pub use types::{Payload, PeerNode, RaftId, TypeConfig};
 

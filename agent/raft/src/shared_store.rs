@@ -7,12 +7,12 @@ use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::{self, UnboundedSender};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
-use agent_state::{Indexes, Query, Store, Ticket, WaitLists};
-use wait_list::WaitList;
+use agent_state::{Query, Store, Ticket, WaitLists};
 
-mod wait_list;
+/// Wakes the queries on one topic.
+type WaitList = Notify;
 
 /// The published version of the store, with the queries that wait for a change.
 pub struct SharedStore {
@@ -100,13 +100,9 @@ impl SharedStore {
         }
         let published = Arc::new(store.clone());
 
-        // Notify the wait lists and swap the store under one lock. A wait list then either learns of this change, or is created
-        // from the new version.
+        // Select the wait lists and swap the store under one lock. A waiter is then either woken, or joins after the swap.
         let waiters = self.waiters.lock();
         let woken = waiters.lists.affected(&changes);
-        for wait_list in &woken {
-            wait_list.record_change(store.last_index());
-        }
         let previous = self.store.swap(published);
         drop(waiters);
         drop(previous);
@@ -169,11 +165,8 @@ impl SharedStore {
         let waiter = self.join(query, counts);
         loop {
             // Registers before it checks the index, or a publication in between would be lost.
-            let notified = waiter.wait_list.changed.notified();
-            if waiter.wait_list.is_slow(&self.store.load(), query) {
-                agent_env::move_to_pool().await;
-            }
-            if waiter.wait_list.indexes(&self.store.load(), query).changed > beyond {
+            let notified = waiter.wait_list.notified();
+            if self.store.load().changed_index(query) > beyond {
                 return;
             }
             notified.await;
@@ -181,15 +174,6 @@ impl SharedStore {
                 return;
             }
         }
-    }
-
-    /// A cache for the indexes of this query.
-    pub fn index_cache(self: &Arc<Self>, query: &Query) -> IndexCache {
-        let joined = query.key_prefix().map(|_| {
-            let (ticket, wait_list) = self.join_list(&mut self.waiters.lock(), query);
-            (self.clone(), ticket, wait_list)
-        });
-        IndexCache(joined)
     }
 
     /// Number of waiting queries, for metrics.
@@ -200,7 +184,7 @@ impl SharedStore {
     fn join(&self, query: &Query, counts: bool) -> Waiter<'_> {
         let mut waiters = self.waiters.lock();
         waiters.waiting += usize::from(counts);
-        let (ticket, wait_list) = self.join_list(&mut waiters, query);
+        let (ticket, wait_list) = waiters.lists.join(query);
         Waiter {
             shared: self,
             counts,
@@ -209,41 +193,11 @@ impl SharedStore {
             ticket,
         }
     }
-
-    fn join_list(&self, waiters: &mut Waiters, query: &Query) -> (Ticket, Arc<WaitList>) {
-        let (ticket, wait_list) = waiters.lists.join(query);
-        wait_list.begin_at(self.store.load().last_index());
-        (ticket, wait_list)
-    }
 }
 
 fn notify(wait_lists: Vec<Arc<WaitList>>) {
     for wait_list in wait_lists {
-        wait_list.changed.notify_waiters();
-    }
-}
-
-/// Caches the indexes of a query on a large prefix until a key under that prefix changes, even while no query waits.
-pub struct IndexCache(Option<(Arc<SharedStore>, Ticket, Arc<WaitList>)>);
-
-impl IndexCache {
-    /// The query's indexes in a published version of the store. Moves to the thread pool if computing them is slow.
-    pub async fn get(&self, store: &Store, query: &Query) -> Indexes {
-        let Some((_, _, wait_list)) = &self.0 else {
-            return store.indexes(query);
-        };
-        if wait_list.is_slow(store, query) {
-            agent_env::move_to_pool().await;
-        }
-        wait_list.indexes(store, query)
-    }
-}
-
-impl Drop for IndexCache {
-    fn drop(&mut self) {
-        if let Some((shared, ticket, _)) = &self.0 {
-            shared.waiters.lock().lists.leave(ticket);
-        }
+        wait_list.notify_waiters();
     }
 }
 

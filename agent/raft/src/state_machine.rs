@@ -8,10 +8,12 @@ use futures::{Stream, StreamExt as _};
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
 use openraft::type_config::alias::SnapshotOf;
 use openraft::{EntryPayload, RaftSnapshotBuilder};
+use tokio::sync::watch;
 
 use super::TypeConfig;
 use super::blocking::run_blocking;
 use super::codec::WireSnapshotMeta;
+use super::epochs::Incarnation;
 use super::epochs::store::EpochStore;
 use super::shortage::{self, Retries};
 use super::snapshot::{Meta, SnapshotFile, SnapshotStore, Staged};
@@ -58,6 +60,9 @@ pub(super) struct StateMachine {
     snapshots: Arc<SnapshotStore>,
     applied: Applied,
     epochs: Arc<EpochStore>,
+    /// Changes of the epochs that the store's leaderships do not reflect yet.
+    epoch_changes: watch::Receiver<()>,
+    incarnation: Incarnation,
 }
 
 /// The last applied entry and configuration.
@@ -73,12 +78,26 @@ impl StateMachine {
         shared: Arc<SharedStore>,
         snapshots: Arc<SnapshotStore>,
         epochs: Arc<EpochStore>,
+        incarnation: Incarnation,
     ) -> Self {
         Self {
+            epoch_changes: epochs.watch(),
             epochs,
+            incarnation,
             shared,
             snapshots,
             applied: Applied::default(),
+        }
+    }
+
+    /// Tells a store who wrote the entries that it has applied.
+    fn set_leaderships(&mut self, store: &mut Store) {
+        self.epoch_changes.mark_unchanged();
+        if let Some(last) = self.applied.last {
+            let leaderships = self
+                .epochs
+                .read(|epochs| epochs.leaderships(last.into(), self.incarnation));
+            store.set_leaderships(leaderships);
         }
     }
 }
@@ -155,8 +174,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let mut batches = entries.ready_chunks(BATCH);
         // An error below can leave `applied` ahead of the published store. That is harmless: the error stops Raft, so no snapshot
         // is built afterwards.
-        let applied = &mut self.applied;
         while let Some(batch) = batches.next().await {
+            let applied = &mut self.applied;
+            let leader_before = applied.last.map(|id| id.leader_id);
             let before = self.shared.load();
             let mut was_slow = false;
             let mut store = Store::clone(&before);
@@ -180,6 +200,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 }
             }
 
+            let has_new_leader = applied.last.map(|id| id.leader_id) != leader_before;
+            if has_new_leader || self.epoch_changes.has_changed().unwrap_or(false) {
+                self.set_leaderships(&mut store);
+            }
             self.shared.publish(&mut store);
             // Answer only after the state is published, so that a client can read its own write.
             for (responder, outcome) in answers {
@@ -232,6 +256,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         if let Some(last) = meta.last_log_id {
             self.epochs.record_applied(None, last);
         }
+        self.set_leaderships(&mut store);
 
         let before = self.shared.load();
         self.shared.replace(&mut store);

@@ -84,7 +84,10 @@ pub use feature::Feature;
 pub use growth::{GrownRow, Growth, RowGroup};
 pub use history::{HistoryEntry, HistoryEvent, Outage, RunStage, ServerRun};
 pub use import::{ImportedAcl, ImportedRows};
-pub use kv::{KV_PAGE_KEYS_MAX, KvCursor, KvEntry, KvForm, KvMeta, KvPage, KvPageQuery, KvStart};
+pub use kv::{
+    KV_PAGE_KEYS_MAX, KeyFilter, KvCursor, KvEntry, KvForm, KvMeta, KvPage, KvPageQuery, KvReader,
+    KvStart, Leadership,
+};
 pub use lock_delay::DelayedKey;
 pub use mesh_topology::{GatewayBackend, GraphAnswer, GraphQuery, ServiceTopology, TopologySide};
 pub use patch::Patch;
@@ -124,6 +127,8 @@ pub struct Store {
     restored_from: Option<Uuid>,
     /// Not part of the state: see [`Store::last_restore`].
     last_restore: u64,
+    /// Not part of the state: see [`Store::set_leaderships`].
+    leaderships: Arc<[Leadership]>,
     /// A copy of the store from right after the last [`Command::Noop`]. Kept until [`Store::take_changes`] takes it.
     checkpoint: Option<Arc<Store>>,
 }
@@ -286,7 +291,13 @@ impl Store {
 
     /// Answers a query from this version of the tables.
     pub fn query(&self, query: &Query) -> Answer {
-        self.tables.query(query)
+        match query {
+            // A cursor depends on more than the tables.
+            Query::KvPage(query) => {
+                Answer::KvPage(Box::new(self.kv_page(query, KvReader::default()).0))
+            }
+            _ => self.tables.query(query),
+        }
     }
 
     /// The `X-Consul-Index` of a query. At least 1, because a client that sends 0 back would not block.
@@ -303,12 +314,6 @@ impl Store {
     /// Both indexes of a query.
     pub fn indexes(&self, query: &Query) -> Indexes {
         self.tables.indexes(query)
-    }
-
-    /// The index up to which KV tombstones were reaped. Reaping raises the indexes of prefix queries, but wakes no blocking
-    /// query.
-    pub fn reaped_index(&self) -> u64 {
-        self.tables.kv.reaped
     }
 
     /// The cluster id; `None` before the first leader has set it.
@@ -530,6 +535,7 @@ impl StoreDecoder {
             tables: self.0.finish(keys.0)?,
             restored_from: None,
             last_restore: 0,
+            leaderships: Arc::default(),
             changed_topics: ChangedTopics::everything(),
             checkpoint: None,
         })
@@ -737,11 +743,10 @@ impl Tables {
         let catalog = &self.catalog;
         let sessions = &self.sessions;
         match query {
-            Query::Noop | Query::PreparedSearch(_) => Answer::Nothing,
+            Query::Noop | Query::PreparedSearch(_) | Query::KvPage(_) => Answer::Nothing,
             Query::KvGet { key } => Answer::Kv(kv.entries.get(key)),
             Query::KvList { prefix } => Answer::KvList(kv.entries.with_prefix(prefix).collect()),
             Query::KvKeys { prefix, separator } => Answer::Keys(kv.keys(prefix, separator)),
-            Query::KvPage(query) => Answer::KvPage(Box::new(self.kv_page(query, &[], &|_| true))),
             Query::Nodes { meta } => Answer::Nodes(catalog.nodes_with(meta)),
             Query::Node { node } => {
                 Answer::Node(catalog.node_row(node).map(|row| row.node.clone()))

@@ -8,12 +8,11 @@ use crate::Context;
 use crate::blocking::Read;
 use crate::error::Error;
 use crate::list::json_in_object;
+use crate::render;
 use crate::request::Params;
-use crate::response::{Body, Response};
-use agent_node::{self as node, Found};
-use agent_state::{
-    Answer, KV_PAGE_KEYS_MAX, KvCursor, KvForm, KvPage, KvPageQuery, KvStart, Query,
-};
+use crate::response::Response;
+use agent_node::Consistency;
+use agent_state::{KV_PAGE_KEYS_MAX, KvCursor, KvForm, KvPage, KvPageQuery, KvStart, queries};
 
 const CHANGES_SINCE: &str = "changes-since";
 const PAGE_AFTER: &str = "page-after";
@@ -43,48 +42,24 @@ pub(super) async fn read(
 ) -> Result<Response, Error> {
     let page_query = KvPageQuery {
         prefix,
-        form,
+        form: form.clone(),
         start: start(params)?,
         page_size: page_size(params)?,
     };
-    let mut query = Query::KvPage(Box::new(page_query.clone()));
-    let read = Read::new(context, params, &query)?;
+    let since = page_query.since();
+    let query = queries::kv_page(page_query);
+    let is_stale = Read::new(context, params, query.query())?.consistency() == Consistency::Stale;
 
-    let found = match read.find(context, &query).await {
-        // A server before 0.7.0 can only send all keys.
-        Err(node::Error::Refused(_)) => {
-            query = page_query.of_all_keys();
-            read.find(context, &query).await?
+    let render = async |mut page: Box<KvPage>| {
+        if let Some(since) = since
+            && is_stale
+            && !page.is_whole
+        {
+            page.cursor = page.cursor.as_provisional_as(since);
         }
-        found => found?,
+        Ok(show(context, params, &form, *page))
     };
-    let memory = reserve_memory(context, &found, &query).await;
-    let headers = read.headers(context, &found, found.index(&query));
-    let reply = found.reply(&query).await;
-
-    let page = match reply.answer {
-        Answer::KvPage(page) => *page,
-        all => page_query.page_of(all),
-    };
-    let response = show(context, params, &page_query.form, page);
-    if let (Body::List(list), Some(memory)) = (&response.body, memory) {
-        list.hold(memory, None);
-    }
-    Ok(headers.filtered(context, reply.filtered).add_to(response))
-}
-
-async fn reserve_memory(
-    context: &Context,
-    found: &Found,
-    query: &Query,
-) -> Option<tokio::sync::OwnedSemaphorePermit> {
-    if !found.is_large(query) {
-        return None;
-    }
-    agent_env::move_to_pool().await;
-    let memory = context.memory().reserve(found.bytes(query)).await;
-    agent_env::move_to_pool().await;
-    Some(memory)
+    render::list(context, params, &query, None, render).await
 }
 
 fn show(context: &Context, params: &Params, form: &KvForm, page: KvPage) -> Response {

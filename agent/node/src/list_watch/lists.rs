@@ -11,7 +11,6 @@ use crate::bounded_cache::{BoundedCache, MemoryLimit, Reservation};
 use crate::route::found::Source;
 use crate::{Caller, Found, Scope, Server, Version};
 use agent_metrics::{Counter, Metrics};
-use agent_raft::IndexCache;
 use agent_rpc::{ListUpdate, ListVersion, WatchReply};
 use agent_state::{Query, SMALL_ROWS_MAX};
 
@@ -39,7 +38,6 @@ struct List {
     /// The cached versions of the list. The first watcher that sees a change builds the new version, while the others wait for
     /// this lock.
     content: Mutex<Option<Content>>,
-    indexes: IndexCache,
 }
 
 struct Content {
@@ -87,7 +85,7 @@ impl Server {
 
         let (index, origin) = match found.source() {
             Source::State(store, _) => {
-                let indexes = list.indexes.get(store, query).await;
+                let indexes = store.indexes(query);
                 (indexes.shown, Version::State(indexes.changed, None))
             }
             Source::Reply(reply) => (reply.index, found.version(query)),
@@ -146,7 +144,6 @@ impl Server {
         }
         let list = || List {
             content: Mutex::default(),
-            indexes: self.shared.index_cache(query),
         };
         Some(lists.get_or_insert_with(key, list))
     }

@@ -123,7 +123,9 @@ impl Found {
     /// Whether building and encoding the answer would hold up other requests.
     pub fn is_large(&self, query: &Query) -> bool {
         match &self.source {
-            Source::State(store, _) => store.is_large(query),
+            Source::State(store, permissions) => {
+                permissions.rows_up_to(store, query, SMALL_ROWS_MAX + 1) > SMALL_ROWS_MAX
+            }
             Source::Reply(reply) => reply.answer.rows() > SMALL_ROWS_MAX,
         }
     }
@@ -167,7 +169,7 @@ impl Found {
     /// Estimated upper bound of the number of rows in the answer.
     pub fn rows(&self, query: &Query) -> usize {
         match &self.source {
-            Source::State(store, _) => store.rows(query),
+            Source::State(store, permissions) => permissions.rows_up_to(store, query, usize::MAX),
             Source::Reply(reply) => reply.answer.rows(),
         }
     }

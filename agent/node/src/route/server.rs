@@ -227,7 +227,7 @@ impl Server {
         options: &ReadOptions,
         until: Instant,
     ) -> Result<(), Error> {
-        if options.min_index == 0 {
+        if options.min_index == 0 || self.replaces_cursor(caller, query, options)? {
             return Ok(());
         }
         let changed = if self.authorizer.is_none() || *caller == Caller::Agent {
@@ -251,6 +251,29 @@ impl Server {
             _ = phase.changed() => {}
         }
         Ok(())
+    }
+
+    /// Whether a read of changes gets another cursor even if no key changes, and so must not wait. The index of a foreign cursor
+    /// may be far ahead of this history, and a provisional cursor would be lost in the next election.
+    fn replaces_cursor(
+        &self,
+        caller: &Caller,
+        query: &Query,
+        options: &ReadOptions,
+    ) -> Result<bool, Error> {
+        let Query::KvPage(query) = query else {
+            return Ok(false);
+        };
+        let Some(since) = query.since() else {
+            return Ok(false);
+        };
+        if since.is_provisional() && options.consistency != Consistency::Stale {
+            return Ok(true);
+        }
+
+        let store = self.shared.load();
+        let permissions = self.permissions(&store, caller)?;
+        Ok(!store.recognizes(since, query, permissions.kv_reader(query)))
     }
 
     /// Answers a request that only the leader can answer.

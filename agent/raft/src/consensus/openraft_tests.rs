@@ -153,7 +153,7 @@ impl Fixture {
         let log = LogStore::open(shared_disk(), "/wal".as_ref(), Default::default()).unwrap();
         let epochs = EpochStore::open(shared_disk(), "/".as_ref(), false).unwrap();
         let store = Arc::new(SharedStore::new(Store::default()));
-        let machine = StateMachine::new(store, snapshots.clone(), Arc::new(epochs));
+        let machine = StateMachine::new(store, snapshots.clone(), Arc::new(epochs), 1);
         let (script, scripted) = watch::channel(Script {
             latency: SECOND / 100,
             ..Script::default()

@@ -24,6 +24,21 @@ fn assert_fork(a: &Epochs, b: &Epochs, fork: Fork) {
 }
 
 #[test]
+fn leaderships_end_with_the_applied_entry_and_name_this_process_for_unknown_leaders() {
+    let mut epochs = Epochs::default();
+    epochs.record_leader(1, 70);
+    for (term, index) in [(1, 1), (1, 4), (2, 5), (2, 9), (3, 10)] {
+        epochs.record_committed(WireLogId { term, index });
+    }
+
+    let leaderships = epochs.leaderships(WireLogId { term: 2, index: 7 }, 71);
+    let found = leaderships
+        .iter()
+        .map(|known| (known.term, known.leader, known.indexes));
+    assert_eq!(Vec::from_iter(found), [(1, 70, (1, 4)), (2, 71, (5, 7))]);
+}
+
+#[test]
 fn merging_adds_the_commits_that_a_lagging_server_lacks() {
     let behind = epochs(&[(1, 11, 1, 40)]);
     let current = epochs(&[(1, 11, 1, 90), (3, 33, 91, 95)]);

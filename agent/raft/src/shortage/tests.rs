@@ -98,7 +98,7 @@ fn state_machine(disk: &FailingDisk) -> StateMachine {
     let snapshots = SnapshotStore::open(Arc::new(disk.clone()), Path::new(FOLDER)).unwrap();
     let shared = SharedStore::new(Store::default());
     let epochs = EpochStore::open(Arc::new(disk.clone()), Path::new("/"), false).unwrap();
-    StateMachine::new(Arc::new(shared), Arc::new(snapshots), Arc::new(epochs))
+    StateMachine::new(Arc::new(shared), Arc::new(snapshots), Arc::new(epochs), 1)
 }
 
 /// Runs `work` on a disk that recovers after a minute.

@@ -6,8 +6,8 @@ use super::catalog::CheckStatus;
 use super::command::{Command, Deregister, KvCommand, KvOp};
 use super::mesh_topology::{GraphAnswer, GraphQuery};
 use super::{
-    Answer, KV_PAGE_KEYS_MAX, KvEntry, KvRead, Query, RestoreCommand, Store, Tables, TxnOp,
-    TxnResult, VirtualIpCommand, WriteCommand,
+    Answer, KvEntry, KvRead, KvReader, Query, RestoreCommand, Store, Tables, TxnOp, TxnResult,
+    VirtualIpCommand, WriteCommand,
 };
 
 /// Maximum number of rows of a small query. Evaluating them and encoding them as JSON takes less than a millisecond.
@@ -28,18 +28,20 @@ const ROWS_PER_ENTRY: usize = 32;
 impl Store {
     /// Whether a query visits more than [`SMALL_ROWS_MAX`] rows.
     pub fn is_large(&self, query: &Query) -> bool {
-        self.tables.rows(query, SMALL_ROWS_MAX + 1) > SMALL_ROWS_MAX
-    }
-
-    /// Whether computing only the indexes of a query is already slow.
-    pub fn has_slow_index(&self, query: &Query) -> bool {
-        let is_of_prefix = query.key_prefix().is_some_and(|prefix| !prefix.is_empty());
-        is_of_prefix && self.is_large(query)
+        self.rows_up_to(query, SMALL_ROWS_MAX + 1) > SMALL_ROWS_MAX
     }
 
     /// The approximate number of rows that a query visits.
     pub fn rows(&self, query: &Query) -> usize {
-        self.tables.rows(query, usize::MAX)
+        self.rows_up_to(query, usize::MAX)
+    }
+
+    /// As [`Store::rows`], but counting keys stops at `enough`.
+    pub fn rows_up_to(&self, query: &Query, enough: usize) -> usize {
+        match query {
+            Query::KvPage(query) => self.kv_page_rows(query, KvReader::default(), enough),
+            _ => self.tables.rows(query, enough),
+        }
     }
 
     /// Whether applying a command may take more than a few milliseconds.
@@ -77,7 +79,6 @@ impl Tables {
             Query::KvList { prefix } | Query::KvKeys { prefix, .. } => {
                 self.rows_below(prefix, enough)
             }
-            Query::KvPage(query) => self.rows_below(&query.prefix, enough.min(KV_PAGE_KEYS_MAX)),
             Query::Txn(ops) => self.rows_of_txn(ops, enough),
             Query::Revisions(query) => {
                 self.revisions.list.len() + self.rows_below(&query.scope().name, enough)
@@ -136,6 +137,7 @@ impl Tables {
             ) => self.acl.rows(),
             Query::Noop
             | Query::KvGet { .. }
+            | Query::KvPage(_)
             | Query::Node { .. }
             | Query::Session { .. }
             | Query::ClusterId
@@ -154,9 +156,8 @@ impl Tables {
     }
 
     fn rows_below(&self, prefix: &str, enough: usize) -> usize {
-        let entries = self.kv.entries.with_prefix(prefix).take(enough);
-        let live: usize = entries.map(|entry| rows_of_entry(&entry)).sum();
-        live + self.kv.tombstones_below(prefix).take(enough).count()
+        let entries = self.kv.entries.scan(prefix, 0).take(enough);
+        entries.map(rows_of_entry).sum()
     }
 
     fn rows_of_write(&self, command: &KvCommand, enough: usize) -> usize {
@@ -186,7 +187,7 @@ impl Tables {
     }
 }
 
-fn rows_of_entry(entry: &KvEntry) -> usize {
+pub(super) fn rows_of_entry(entry: &KvEntry) -> usize {
     1 + entry.value().len() / ROW_BYTES
 }
 

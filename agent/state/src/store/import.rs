@@ -113,6 +113,7 @@ impl Store {
             tables,
             restored_from: None,
             last_restore: 0,
+            leaderships: Arc::default(),
             changed_topics: ChangedTopics::everything(),
             checkpoint: None,
         };

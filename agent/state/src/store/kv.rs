@@ -1,6 +1,5 @@
 //! The KV store, with locks and tombstones.
 
-use std::ops::Bound;
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
@@ -14,14 +13,16 @@ use super::session::{Behavior, Session};
 use super::size::bytes_of_key;
 use super::{Change, Indexes};
 
+mod cursor;
 mod entry;
-mod ordered;
 mod page;
+mod tree;
 
+pub use cursor::{KvCursor, Leadership};
 pub(super) use entry::Row;
 pub use entry::{KvEntry, KvMeta};
-use ordered::OrderedEntries;
-pub use page::{KV_PAGE_KEYS_MAX, KvCursor, KvForm, KvPage, KvPageQuery, KvStart};
+pub use page::{KV_PAGE_KEYS_MAX, KeyFilter, KvForm, KvPage, KvPageQuery, KvReader, KvStart};
+use tree::{Item, Tree, count_visit};
 
 /// The keys that were deleted at one log index.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,14 +33,33 @@ pub(super) struct Tombstone {
     pub(super) keys: Arc<Vec<Arc<str>>>,
 }
 
+/// An absent key, with the index of its last deletion.
+#[derive(Clone, PartialEq)]
+struct Deletion {
+    key: Arc<str>,
+    index: u64,
+}
+
+impl Item for Deletion {
+    fn key_bytes(&self) -> &[u8] {
+        count_visit();
+        self.key.as_bytes()
+    }
+
+    fn index(&self) -> u64 {
+        count_visit();
+        self.index
+    }
+}
+
 /// The KV table with the tombstones of deleted keys.
 #[derive(Clone, Default, PartialEq)]
 pub(super) struct KvTable {
-    pub(super) entries: OrderedEntries,
+    pub(super) entries: Tree<KvEntry>,
     /// Memory used by the entries, in bytes.
     pub(super) bytes: u64,
-    /// The deletion index of each absent key.
-    deletion_indexes: OrdMap<Arc<str>, u64>,
+    /// The absent keys that have a tombstone.
+    deletions: Tree<Deletion>,
     /// Tombstones by index, for reaping. May contain keys that exist again or were deleted again later.
     pub(super) tombstones: OrdMap<u64, Tombstone>,
     /// Locked keys by session.
@@ -91,7 +111,8 @@ impl KvTable {
             for key in tombstone.keys.iter() {
                 if self.entries.get(key).is_none() {
                     // Tombstones are in ascending order, so that the last deletion wins.
-                    self.deletion_indexes.insert(key.clone(), index);
+                    let key = key.clone();
+                    self.deletions.insert(Deletion { key, index });
                 }
             }
             self.tombstones.insert(index, tombstone);
@@ -208,8 +229,8 @@ impl KvTable {
             let tombstone = self.tombstones.remove(&index);
             self.reaped = self.reaped.max(index);
             for key in tombstone.iter().flat_map(|tombstone| tombstone.keys.iter()) {
-                if self.deletion_indexes.get(key) == Some(&index) {
-                    self.deletion_indexes.remove(key);
+                if self.deletion_index(key) == Some(index) {
+                    self.deletions.remove(key);
                 }
             }
         }
@@ -228,33 +249,8 @@ impl KvTable {
     /// Lists the keys with this prefix. If a separator is given, each key is truncated after the first separator that follows the
     /// prefix, and duplicates are removed.
     pub(super) fn keys(&self, prefix: &str, separator: &str) -> Vec<Arc<str>> {
-        let mut rest = self.entries.rows(prefix, prefix);
-        if separator.is_empty() {
-            return rest.map(|row| Arc::from(row.key())).collect();
-        }
-        let mut keys: Vec<Arc<str>> = Vec::new();
-        let mut in_folder = 0;
-        while let Some(row) = rest.next() {
-            let key = row.key();
-            let Some(at) = key[prefix.len()..].find(separator) else {
-                keys.push(Arc::from(key));
-                continue;
-            };
-            let folder = &key[..prefix.len() + at + separator.len()];
-            if keys.last().is_some_and(|last| **last == *folder) {
-                in_folder += 1;
-                // Seek past the folder, but only once. The few keys of this folder that sort after `beyond` are skipped by
-                // iterating.
-                if in_folder == SEEK_AFTER {
-                    let beyond = format!("{folder}\u{10ffff}");
-                    rest = self.entries.rows(prefix, &beyond);
-                }
-            } else {
-                keys.push(Arc::from(folder));
-                in_folder = 0;
-            }
-        }
-        keys
+        let names = page::names(self.entries.scan(prefix, 0), prefix, separator, None);
+        names.map(|(name, _)| name.as_str().into()).collect()
     }
 
     /// The indexes of one key.
@@ -263,36 +259,24 @@ impl KvTable {
             Some(entry) => Indexes::same(entry.meta().modify_index),
             None => Indexes {
                 shown: self.index,
-                changed: self
-                    .deletion_indexes
-                    .get(key)
-                    .copied()
-                    .unwrap_or(0)
-                    .max(self.reaped),
+                changed: self.deletion_index(key).unwrap_or(0).max(self.reaped),
             },
         }
     }
 
-    /// The indexes of the tombstones of keys with a prefix.
-    pub(super) fn tombstones_below(&self, prefix: &str) -> impl Iterator<Item = u64> {
-        self.deletion_indexes
-            .range::<_, str>((Bound::Included(prefix), Bound::Unbounded))
-            .take_while(move |(key, _)| key.starts_with(prefix))
-            .map(|(_, index)| *index)
-    }
-
     /// The absent keys with a prefix whose tombstones are newer than an index.
-    pub(super) fn deleted_after(&self, prefix: &str, index: u64) -> impl Iterator<Item = &str> {
-        self.deletion_indexes
-            .range::<_, str>((Bound::Included(prefix), Bound::Unbounded))
-            .take_while(move |(key, _)| key.starts_with(prefix))
-            .filter(move |(_, deleted)| **deleted > index)
-            .map(|(key, _)| &**key)
+    pub(super) fn deleted_after<'a>(
+        &'a self,
+        prefix: &'a str,
+        index: u64,
+    ) -> impl Iterator<Item = &'a str> {
+        let deletions = self.deletions.scan(prefix, index.saturating_add(1));
+        deletions.map(|deletion| &*deletion.key)
     }
 
     /// Number of tombstones.
     pub(super) fn tombstones(&self) -> usize {
-        self.deletion_indexes.len()
+        self.deletions.len()
     }
 
     /// Number of keys that a session holds.
@@ -305,8 +289,11 @@ impl KvTable {
         if prefix.is_empty() {
             return Indexes::same(self.index);
         }
-        let live = self.entries.rows(prefix, prefix).map(Row::modify_index);
-        match live.chain(self.tombstones_below(prefix)).max() {
+        match self
+            .entries
+            .newest(prefix)
+            .max(self.deletions.newest(prefix))
+        {
             // Include the reaped index. Otherwise the prefix's index could decrease when a tombstone is reaped, and a client that
             // was disconnected in the meantime would miss the deletion.
             Some(last) => Indexes::same(last.max(self.reaped)),
@@ -315,6 +302,10 @@ impl KvTable {
                 changed: self.reaped,
             },
         }
+    }
+
+    fn deletion_index(&self, key: &str) -> Option<u64> {
+        self.deletions.get(key).map(|deletion| deletion.index)
     }
 
     fn write(
@@ -344,7 +335,9 @@ impl KvTable {
 
         let fresh_lock = session.is_some() && before.session.is_none();
         self.hold(key, before.session, session);
-        self.deletion_indexes.remove(key);
+        if existing.is_none() && self.deletion_index(key).is_some() {
+            self.deletions.remove(key);
+        }
         let meta = KvMeta {
             lock_index: before.lock_index + u64::from(fresh_lock),
             flags: write.flags,
@@ -375,7 +368,10 @@ impl KvTable {
         for entry in deleted {
             let key: Arc<str> = entry.key().into();
             self.entries.remove(&key);
-            self.deletion_indexes.insert(key.clone(), change.index);
+            self.deletions.insert(Deletion {
+                key: key.clone(),
+                index: change.index,
+            });
             self.hold(&key, entry.meta().session, None);
             self.bytes -= bytes_of_key(&entry);
             change.replaces(|| Replaced::Key(entry.clone()));
@@ -423,6 +419,3 @@ enum Lock {
     Take(Uuid),
     Drop,
 }
-
-/// Number of keys in the same folder after which a listing seeks past the folder. A seek costs about as much as this many steps.
-const SEEK_AFTER: usize = 16;

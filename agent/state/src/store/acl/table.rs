@@ -299,6 +299,19 @@ impl Acl {
         tokens.max(self.policies.index)
     }
 
+    /// Last index at which a token, or one of its roles or policies, was written. It rises even if a change is taken back.
+    pub(in crate::store) fn grants_index_of(&self, accessor: &Uuid) -> Option<u64> {
+        let token = self.tokens.rows.get(accessor)?;
+        let roles = || token.roles.iter().filter_map(|id| self.role(id));
+        let of_roles = roles().flat_map(|role| &role.grants.policies);
+        let policies = token.grants.policies.iter().chain(of_roles);
+        let policies = policies.filter_map(|id| self.policies.rows.get(id));
+
+        let indexes = policies.map(|policy| policy.modify_index);
+        let indexes = indexes.chain(roles().map(|role| role.modify_index));
+        Some(indexes.fold(token.modify_index, u64::max))
+    }
+
     /// Finds a token by secret. The anonymous token always exists.
     pub fn token_of(&self, secret: &str) -> Option<Arc<AclToken>> {
         match self.secrets.get(secret) {

@@ -12,9 +12,10 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use triomphe::ThinArc;
 use uuid::Uuid;
 
+use super::tree::{Item, count_visit};
+
 /// Maximum length in bytes of a value that is stored inline in the entry's row. A longer value keeps its own allocation, so it is
-/// not copied, and it is freed as soon as it is replaced. An inline value may stay in memory after it is replaced: see
-/// [`OrderedEntries`](super::ordered::OrderedEntries).
+/// not copied.
 const SHORT_VALUE_MAX: usize = 1024;
 
 /// An entry of the KV store, as `/v1/kv` shows it. Clones share its memory.
@@ -24,7 +25,7 @@ const SHORT_VALUE_MAX: usize = 1024;
 #[derive(Clone, PartialEq, Eq)]
 pub struct KvEntry {
     pub(super) row: Row,
-    pub(super) extra: Option<Arc<Extra>>,
+    extra: Option<Arc<Extra>>,
 }
 
 /// The metadata of an entry: everything except its key and value.
@@ -56,7 +57,7 @@ struct Head {
 
 /// The fields that most entries do not need.
 #[derive(Default, PartialEq, Eq)]
-pub(super) struct Extra {
+struct Extra {
     lock_index: u64,
     flags: u64,
     session: Option<Uuid>,
@@ -168,17 +169,24 @@ impl Row {
         std::str::from_utf8(self.key_bytes()).expect("the key was copied from a str")
     }
 
-    /// The key as bytes, for comparisons. Bytes sort in the same order as the string.
-    pub(super) fn key_bytes(&self) -> &[u8] {
+    fn key_bytes(&self) -> &[u8] {
         &self.0.slice[..self.head().key_len]
     }
 
     fn short_value(&self) -> &[u8] {
         &self.0.slice[self.head().key_len..]
     }
+}
 
-    pub(super) fn modify_index(&self) -> u64 {
-        self.head().modify_index
+impl Item for KvEntry {
+    fn key_bytes(&self) -> &[u8] {
+        count_visit();
+        self.row.key_bytes()
+    }
+
+    fn index(&self) -> u64 {
+        count_visit();
+        self.row.head().modify_index
     }
 }
 

@@ -1,17 +1,25 @@
 //! Reads a part of the keys with a prefix: one page of them, or those that have changed since an earlier read.
+//!
+//! A read visits the keys that it returns. It skips unchanged keys, the content of folders and hidden prefixes without visiting them.
 
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use uuid::Uuid;
 
-use super::{KvEntry, KvTable};
-use crate::{Answer, Query, Store};
+use super::tree::{Item, Scan, Tree};
+use super::{KvCursor, KvEntry, KvTable};
+use crate::Store;
+use crate::store::cost::rows_of_entry;
 
 /// Maximum number of keys in a page, and in a list of changes.
 pub const KV_PAGE_KEYS_MAX: usize = 10_000;
 
 /// Size of keys and values at which a page ends.
 const PAGE_BYTES_MAX: usize = 16 << 20;
+
+/// Number of new keys at the start of a folder from which the folder is reported as new, without a search for an older key.
+const NEW_FOLDER_KEYS: usize = 64;
 
 /// A request for a part of the keys with a prefix.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,7 +39,7 @@ pub struct KvPageQuery {
 pub enum KvForm {
     /// Whole entries.
     Entries,
-    /// Key names only, as in [`Query::KvKeys`].
+    /// Key names only, as in [`Query::KvKeys`](crate::Query::KvKeys).
     Keys {
         /// Empty for whole keys.
         separator: String,
@@ -47,16 +55,6 @@ pub enum KvStart {
     Since(KvCursor),
 }
 
-/// Identifies the state that a reader has seen.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct KvCursor {
-    /// The index of the state.
-    pub index: u64,
-    /// A hash of the cluster, the query and the permissions. If one of them has changed, the reader's copy covers a different set
-    /// of keys, so the cursor is not valid.
-    pub view: u64,
-}
-
 /// The answer to a [`KvPageQuery`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KvPage {
@@ -64,7 +62,7 @@ pub struct KvPage {
     pub is_whole: bool,
     /// The entries, for [`KvForm::Entries`].
     pub entries: Vec<KvEntry>,
-    /// The key names, for [`KvForm::Keys`]. A folder counts as changed only when it is new.
+    /// The key names, for [`KvForm::Keys`]. A folder counts as changed only when it may be new.
     pub keys: Vec<Arc<str>>,
     /// The deleted names. Some of them may have been created after the earlier read.
     pub deleted: Vec<Arc<str>>,
@@ -74,222 +72,266 @@ pub struct KvPage {
     pub cursor: KvCursor,
 }
 
-impl KvPageQuery {
-    /// The equivalent query without pagination, which all releases support.
-    pub fn of_all_keys(&self) -> Query {
-        let prefix = self.prefix.clone();
-        match &self.form {
-            KvForm::Entries => Query::KvList { prefix },
-            KvForm::Keys { separator } => Query::KvKeys {
-                prefix,
-                separator: separator.clone(),
-            },
-        }
-    }
+/// The caller of a [`KvPageQuery`]. The default is a caller without a token, who may read everything.
+#[derive(Clone, Copy, Default)]
+pub struct KvReader<'a> {
+    /// The accessor ID of the caller's token.
+    pub accessor: Option<Uuid>,
+    /// `None` if the caller may read all keys with the prefix.
+    pub filter: Option<&'a dyn KeyFilter>,
+}
 
-    /// Extracts the requested page from the answer to [`Self::of_all_keys`]. The page has no valid cursor.
-    pub fn page_of(&self, all: Answer) -> KvPage {
-        let mut page = KvPage {
-            is_whole: !matches!(&self.start, KvStart::After(name) if !name.is_empty()),
-            ..KvPage::default()
-        };
-        match all {
-            Answer::KvList(entries) => (page.entries, page.next) = self.cut(entries, KvEntry::key),
-            Answer::Keys(keys) => (page.keys, page.next) = self.cut(keys, |key| key),
-            _ => {}
-        }
-        page
-    }
+/// Decides which keys a caller may read.
+pub trait KeyFilter {
+    /// A fingerprint. Filters with the same one accept the same keys.
+    fn digest(&self) -> &[u8];
 
-    /// Cuts the requested page out of `rows`. Returns the page's rows and the value of [`KvPage::next`].
-    fn cut<T>(&self, mut rows: Vec<T>, name: fn(&T) -> &str) -> (Vec<T>, Option<Arc<str>>) {
-        if let KvStart::After(after) = &self.start {
-            rows.retain(|row| name(row) > after.as_str());
-        }
-        if rows.len() <= self.page_size {
-            return (rows, None);
-        }
+    /// Whether the caller may read the key.
+    fn may_read(&self, key: &str) -> bool;
 
-        rows.truncate(self.page_size);
-        let next = rows.last().map(|row| name(row).into());
-        (rows, next)
-    }
+    /// A number of bytes such that all keys that share that many leading bytes with `key` are as readable as `key`. Greater than
+    /// the length of `key` if no number is.
+    fn deciding_len(&self, key: &str) -> usize;
 }
 
 impl Store {
-    /// Answers the query with only the keys that `may_read` accepts. `permissions` is a fingerprint of `may_read`, and is empty
-    /// if it accepts all keys. Also returns whether any key with the prefix is hidden. That flag covers all pages, because a flag
-    /// for each page would let a caller search for hidden names.
-    pub fn kv_page(
-        &self,
-        query: &KvPageQuery,
-        permissions: &[u8],
-        may_read: &dyn Fn(&str) -> bool,
-    ) -> (KvPage, bool) {
-        let mut entries = self.tables.kv.entries.with_prefix(&query.prefix);
-        let has_hidden = !permissions.is_empty() && entries.any(|entry| !may_read(entry.key()));
-        (
-            self.tables.kv_page(query, permissions, may_read),
-            has_hidden,
-        )
-    }
-}
-
-impl crate::store::Tables {
-    pub(in crate::store) fn kv_page(
-        &self,
-        query: &KvPageQuery,
-        permissions: &[u8],
-        may_read: &dyn Fn(&str) -> bool,
-    ) -> KvPage {
-        let mut view = Vec::new();
-        let parts = (self.cluster_id, &query.prefix, &query.form, permissions);
-        crate::encoding::append(&parts, &mut view);
-        let cursor = KvCursor {
-            index: self.state_index(),
-            view: hash(&view),
-        };
-
-        let reader = Reader {
-            table: &self.kv,
+    /// Answers the query with only the keys that `reader` may read. Also returns whether any key with the prefix is hidden. That
+    /// flag covers all pages, because a flag for each page would let a caller search for hidden names.
+    pub fn kv_page(&self, query: &KvPageQuery, reader: KvReader<'_>) -> (KvPage, bool) {
+        let listing = Listing {
+            table: &self.tables.kv,
             query,
-            may_read,
+            filter: reader.filter,
         };
-        let page = match &query.start {
-            KvStart::After(name) => reader.whole(name),
-            KvStart::Since(since) => {
-                // Deletions up to `reaped` have no tombstone any more. A restore counts as such a deletion.
-                let has_tombstones = (self.kv.reaped.max(1)..=cursor.index).contains(&since.index);
-                let is_known = since.view == cursor.view && has_tombstones;
-                let changes = is_known.then(|| reader.changes(since.index));
-                changes.flatten().unwrap_or_else(|| reader.whole(""))
-            }
+        let since = self.changes_start(query, reader);
+        let changes = since.and_then(|since| listing.changes(since));
+        let mut page = changes.unwrap_or_else(|| listing.page());
+
+        page.cursor = self.confirmed_cursor(self.state_index(), query, reader);
+        if page.next.is_some() || !query.after().is_empty() {
+            page.cursor = self.provisional(page.cursor, reader);
+        }
+        (page, listing.has_hidden())
+    }
+
+    /// The approximate number of rows in the answer. Counting keys stops at `enough`.
+    pub fn kv_page_rows(&self, query: &KvPageQuery, reader: KvReader<'_>, enough: usize) -> usize {
+        // Count hidden keys too, which is cheaper than checking them.
+        let table = &self.tables.kv;
+        let listing = Listing {
+            table,
+            query,
+            filter: None,
         };
-        KvPage { cursor, ..page }
+        let rows = |(_, entry)| rows_of_entry(entry);
+        let Some(since) = self.changes_start(query, reader) else {
+            let page = listing.names(&table.entries, 0);
+            return page.take(enough.min(query.keys_max())).map(rows).sum();
+        };
+
+        let changed = listing.names(&table.entries, since + 1).map(rows);
+        let deleted = listing.names(&table.deletions, since + 1).map(|_| 1);
+        let changes = changed.chain(deleted);
+        changes.take(enough.min(KV_PAGE_KEYS_MAX)).sum()
+    }
+
+    /// The index of the query's cursor, if the changes since then are known.
+    fn changes_start(&self, query: &KvPageQuery, reader: KvReader<'_>) -> Option<u64> {
+        let since = query.since()?;
+        // Deletions up to `reaped` have no tombstone any more. A restore counts as such a deletion.
+        let known = self.tables.kv.reaped.max(1)..=self.state_index();
+        let is_valid = known.contains(&since.index) && self.recognizes(since, query, reader);
+        is_valid.then_some(since.index)
     }
 }
 
-/// Computes the FNV-1a hash, which is stable across releases and machines. It need not be cryptographic: a caller that forges a
-/// cursor only gets fewer of the keys that it may read.
-fn hash(bytes: &[u8]) -> u64 {
-    let step = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3);
-    bytes.iter().fold(0xcbf2_9ce4_8422_2325, step)
+impl KvPageQuery {
+    /// The cursor, if the query asks for changes.
+    pub fn since(&self) -> Option<KvCursor> {
+        match self.start {
+            KvStart::Since(cursor) => Some(cursor),
+            KvStart::After(_) => None,
+        }
+    }
+
+    /// The name after which the answer begins.
+    fn after(&self) -> &str {
+        match &self.start {
+            KvStart::After(name) => name,
+            KvStart::Since(_) => "",
+        }
+    }
+
+    fn keys_max(&self) -> usize {
+        self.page_size.clamp(1, KV_PAGE_KEYS_MAX)
+    }
+
+    fn separator(&self) -> &str {
+        match &self.form {
+            KvForm::Keys { separator } => separator,
+            KvForm::Entries => "",
+        }
+    }
 }
 
-struct Reader<'a> {
+/// The keys of a query that a caller may read.
+struct Listing<'a> {
     table: &'a KvTable,
     query: &'a KvPageQuery,
-    may_read: &'a dyn Fn(&str) -> bool,
+    filter: Option<&'a dyn KeyFilter>,
 }
 
-impl Reader<'_> {
-    fn whole(&self, after: &str) -> KvPage {
+/// A name in a listing.
+#[derive(Clone, Copy)]
+pub(super) enum Name<'a> {
+    Key(&'a str),
+    /// A key up to the first separator after the prefix.
+    Folder(&'a str),
+}
+
+impl<'a> Listing<'a> {
+    fn page(&self) -> KvPage {
+        let names = self.names(&self.table.entries, 0);
         KvPage {
-            is_whole: after.is_empty(),
-            ..self.list(after, 0, self.query.page_size.clamp(1, KV_PAGE_KEYS_MAX))
+            is_whole: self.query.after().is_empty(),
+            ..self.fill(names, self.query.keys_max())
         }
     }
 
     /// The changes after the index `since`, or `None` if they do not fit into a page of the maximum size.
     fn changes(&self, since: u64) -> Option<KvPage> {
-        let mut page = self.list("", since, KV_PAGE_KEYS_MAX);
+        let changed = self.names(&self.table.entries, since + 1);
+        let changed = changed.filter(|(name, _)| match name {
+            Name::Key(_) => true,
+            Name::Folder(folder) => self.may_be_new(folder, since),
+        });
+        let mut page = self.fill(changed, KV_PAGE_KEYS_MAX);
         if page.next.is_some() {
             return None;
         }
 
-        let deleted = self.table.deleted_after(&self.query.prefix, since);
-        let mut last = None;
-        for key in deleted.filter(|key| (self.may_read)(key)) {
-            let folder = self.folder_of(key);
-            let name = folder.unwrap_or(key);
-            if last.replace(name) == Some(name) {
-                continue;
-            }
-            if folder.is_none_or(|folder| self.readable_below(folder).next().is_none()) {
-                page.deleted.push(name.into());
-            }
-            if page.deleted.len() > KV_PAGE_KEYS_MAX {
-                return None;
-            }
-        }
-        Some(page)
+        let deleted = self.names(&self.table.deletions, since + 1);
+        let deleted = deleted.filter(|(name, _)| match name {
+            Name::Key(_) => true,
+            Name::Folder(folder) => self.readable_below(folder).next().is_none(),
+        });
+        let deleted = deleted.map(|(name, _)| name.as_str().into());
+        page.deleted = deleted.take(KV_PAGE_KEYS_MAX + 1).collect();
+        (page.deleted.len() <= KV_PAGE_KEYS_MAX).then_some(page)
     }
 
-    /// Lists up to `limit` names above `after` that have changed after the index `since`.
-    fn list(&self, after: &str, since: u64, limit: usize) -> KvPage {
-        let entries = &self.table.entries;
-        let prefix = self.query.prefix.as_str();
+    /// A page with the first of these names.
+    fn fill(&self, names: impl Iterator<Item = (Name<'a>, &'a KvEntry)>, limit: usize) -> KvPage {
         let mut page = KvPage::default();
-        let mut last_name = None;
+        let mut last_name = "";
         let mut bytes = 0;
-
-        let mut rest = entries.starting_at(prefix, prefix.max(after).as_bytes());
-        while let Some(entry) = rest.next() {
-            let folder = self.folder_of(entry.key());
-            let name = folder.unwrap_or(entry.key());
-            let is_listed = match folder {
-                Some(folder) => name > after && self.is_new_folder(folder, since),
-                None => name > after && entry.meta().modify_index > since && (self.may_read)(name),
-            };
-            if let Some(folder) = folder {
-                rest = entries.starting_at(prefix, &successor(folder));
-            }
-            if !is_listed {
-                continue;
-            }
-
-            if page.entries.len() + page.keys.len() >= limit || bytes >= PAGE_BYTES_MAX {
-                page.next = last_name;
+        for (count, (name, entry)) in names.enumerate() {
+            if count == limit || bytes >= PAGE_BYTES_MAX {
+                page.next = Some(last_name.into());
                 break;
             }
-            let name: Arc<str> = name.into();
-            bytes += name.len();
-            last_name = Some(name.clone());
+            last_name = name.as_str();
+            bytes += last_name.len();
             match self.query.form {
-                KvForm::Keys { .. } => page.keys.push(name),
+                KvForm::Keys { .. } => page.keys.push(last_name.into()),
                 KvForm::Entries => {
                     bytes += entry.value().len();
-                    page.entries.push(entry);
+                    page.entries.push(entry.clone());
                 }
             }
         }
         page
     }
 
-    /// The key up to the first separator after the prefix, if it has one.
-    fn folder_of<'k>(&self, key: &'k str) -> Option<&'k str> {
-        let KvForm::Keys { separator } = &self.query.form else {
-            return None;
+    /// The names from the query's start on that have a readable item with an index of at least `index_min`.
+    fn names<T: Item>(
+        &self,
+        tree: &'a Tree<T>,
+        index_min: u64,
+    ) -> impl Iterator<Item = (Name<'a>, &'a T)> {
+        let query = self.query;
+        let mut scan = tree.scan(&query.prefix, index_min);
+        scan.start_after(query.after());
+        // The page before may have ended with the folder of the first key.
+        names(scan, &query.prefix, query.separator(), self.filter)
+            .skip_while(|(name, _)| name.as_str() <= query.after())
+    }
+
+    /// False if the folder certainly had a readable key at the index `since`, and ever after.
+    fn may_be_new(&self, folder: &str, since: u64) -> bool {
+        let mut first_keys = self.readable_below(folder).take(NEW_FOLDER_KEYS);
+        first_keys.all(|entry| entry.meta().create_index > since)
+    }
+
+    fn readable_below<'s>(&'s self, folder: &'s str) -> impl Iterator<Item = &'s KvEntry> {
+        let scan = self.table.entries.scan(folder, 0);
+        names(scan, folder, "", self.filter).map(|(_, entry)| entry)
+    }
+
+    fn has_hidden(&self) -> bool {
+        let Some(filter) = self.filter else {
+            return false;
         };
-        if separator.is_empty() {
-            return None;
+        let mut scan = self.table.entries.scan(&self.query.prefix, 0);
+        while let Some(key) = scan.next().map(KvEntry::key) {
+            if !filter.may_read(key) {
+                return true;
+            }
+            skip_keys_like(key, filter, &mut scan);
         }
-
-        let start = self.query.prefix.len();
-        let offset = key[start..].find(separator)?;
-        Some(&key[..start + offset + separator.len()])
-    }
-
-    /// Whether the folder has readable keys, and all of them were created after the index `since`.
-    fn is_new_folder(&self, folder: &str, since: u64) -> bool {
-        let mut keys = self.readable_below(folder).peekable();
-        keys.peek().is_some() && (since == 0 || keys.all(|entry| entry.meta().create_index > since))
-    }
-
-    fn readable_below<'s>(&'s self, folder: &'s str) -> impl Iterator<Item = KvEntry> {
-        let entries = self.table.entries.with_prefix(folder);
-        entries.filter(|entry| (self.may_read)(entry.key()))
+        false
     }
 }
 
-/// The smallest byte string that is greater than every string with the prefix `folder`. UTF-8 has no byte 0xff, so the last byte
-/// can be incremented.
-fn successor(folder: &str) -> Vec<u8> {
-    let mut bytes = folder.as_bytes().to_vec();
-    if let Some(last) = bytes.last_mut() {
-        *last += 1;
+impl<'a> Name<'a> {
+    fn of(key: &'a str, prefix: &str, separator: &str) -> Self {
+        if separator.is_empty() {
+            return Self::Key(key);
+        }
+        match key[prefix.len()..].find(separator) {
+            Some(at) => Self::Folder(&key[..prefix.len() + at + separator.len()]),
+            None => Self::Key(key),
+        }
     }
-    bytes
+
+    pub(super) fn as_str(self) -> &'a str {
+        let (Self::Key(name) | Self::Folder(name)) = self;
+        name
+    }
+}
+
+/// The distinct names of the readable items in a scan of `prefix`, each with its first such item.
+pub(super) fn names<'a, T: Item>(
+    mut scan: Scan<'a, T>,
+    prefix: &'a str,
+    separator: &'a str,
+    filter: Option<&'a dyn KeyFilter>,
+) -> impl Iterator<Item = (Name<'a>, &'a T)> {
+    std::iter::from_fn(move || {
+        loop {
+            let item = scan.next()?;
+            let key = std::str::from_utf8(item.key_bytes()).expect("keys are UTF-8");
+            if let Some(filter) = filter
+                && !filter.may_read(key)
+            {
+                skip_keys_like(key, filter, &mut scan);
+                continue;
+            }
+
+            let name = Name::of(key, prefix, separator);
+            if let Name::Folder(folder) = name {
+                scan.skip_prefix(folder.as_bytes());
+            }
+            return Some((name, item));
+        }
+    })
+}
+
+/// Skips the following keys that are certainly as readable as `key`.
+fn skip_keys_like<T: Item>(key: &str, filter: &dyn KeyFilter, scan: &mut Scan<'_, T>) {
+    if let Some(prefix) = key.as_bytes().get(..filter.deciding_len(key)) {
+        scan.skip_prefix(prefix);
+    }
 }
 
 #[cfg(test)]

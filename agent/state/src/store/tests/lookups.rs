@@ -140,7 +140,7 @@ fn cost_of_key_lists_and_deletes_depends_on_the_prefix() {
             },
         );
     }
-    assert!(store.is_large(&list("many/")) && store.has_slow_index(&list("many/")));
+    assert!(store.is_large(&list("many/")));
     assert!(!store.is_large(&list("many/499")));
     assert!(store.is_slow(&command("many/", KvOp::DeleteTree)));
     assert!(!store.is_slow(&command("many/499", KvOp::DeleteTree)));

@@ -43,6 +43,10 @@ function namesQuery() {
     for (let next = first.Next; next !== "";) {
       const pageQuery = { ...query, index: undefined, wait: undefined, "page-after": next };
       const page = await get(url, { query: pageQuery, signal });
+      if (viewOf(page.data) !== viewOf(first)) {
+        // `Live` asks again.
+        throw new Error("The leader or the permissions changed between two pages");
+      }
       found.push(...page.data.Keys);
       next = page.data.Next;
     }
@@ -51,6 +55,14 @@ function namesQuery() {
     cursor = first.Cursor;
     return { ...response, data: names };
   };
+}
+
+/**
+ * The part of the cursor that is the same in all pages that fit together.
+ * @param {NamesPage} page
+ */
+function viewOf(page) {
+  return page.Cursor.split("-")[1];
 }
 
 /**
