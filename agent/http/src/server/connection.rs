@@ -89,6 +89,9 @@ async fn drain_deadline(shutdown: &CancellationToken) {
     Box::pin(sleep(DRAIN_TIMEOUT)).await;
 }
 
+/// Answers the requests of a connection in turn.
+///
+/// The futures of rare steps are boxed. Inline, they would add 128 bytes to every connection.
 async fn requests(
     server: &Server,
     http1: &Http1Stream,
@@ -100,7 +103,7 @@ async fn requests(
     loop {
         let head = if shutdown.is_cancelled() {
             let end = idle.since + SHUTDOWN_IDLE_TIME;
-            match timeout_at(end, http1.head()).await {
+            match Box::pin(timeout_at(end, http1.head())).await {
                 Ok(head) => head?,
                 Err(_) => return Ok(()),
             }
@@ -122,7 +125,7 @@ async fn requests(
                     without_body: false,
                 };
                 send(server, http1, response::empty(status), framing).await?;
-                return linger(http1).await;
+                return Box::pin(linger(http1)).await;
             }
         };
 
@@ -135,7 +138,7 @@ async fn requests(
         };
 
         if gzip && gzip::should_compress(&response) {
-            response = gzip::compress(response).await;
+            response = Box::pin(gzip::compress(response)).await;
         } else if !gzip && gzip::is_packed(&response) {
             gzip::unpack_body(&mut response);
         }
@@ -152,11 +155,11 @@ async fn requests(
         agent_env::leave_pool().await;
 
         if !framing.keep_alive {
-            return linger(http1).await;
+            return Box::pin(linger(http1)).await;
         }
         // The body has almost always been read already, so there is nothing to wait for.
-        if !http1.has_read_body() && !skip_body(http1).await {
-            return linger(http1).await;
+        if !http1.has_read_body() && !Box::pin(skip_body(http1)).await {
+            return Box::pin(linger(http1)).await;
         }
         idle.as_mut().restart();
     }
