@@ -471,10 +471,10 @@ mod tests {
     }
 
     #[test]
-    fn prepended_parameter_comes_before_others_of_the_same_name() {
+    fn set_parameter_replaces_others_of_the_same_name() {
         let mut params = Params::parse("a=1&x=%26%3B&a=2");
         params.set("a", "::1");
-        assert_eq!(params.all("a").collect::<Vec<_>>(), ["::1", "1", "2"]);
+        assert_eq!(params.all("a").collect::<Vec<_>>(), ["::1"]);
         assert_eq!(params.get("x"), Some("&;"));
     }
 

@@ -2,6 +2,7 @@
 
 use agent_test_cluster::start_node;
 
+use super::test_server::TestProcess;
 use super::*;
 use crate::request::Request;
 use crate::server::http1::Http1Stream;
