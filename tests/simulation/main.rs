@@ -17,7 +17,7 @@
 //! If a fork cannot be prevented, each side is checked separately, and no data may pass between the sides
 //! (`cluster/timelines.rs`).
 //!
-//! The scenarios `swarm`, `damage`, `services` and `writes` have their own clients and checks, which are described in their modules.
+//! The scenarios `swarm`, `damage`, `services`, `writes` and `mirrors` have their own clients and checks, which are described in their modules.
 //!
 //! # Old bugs
 //! `bugs/run`, a part of `make soak`, tests the simulation itself. It builds a copy of the sources with the patches in
@@ -51,6 +51,7 @@ mod host_clock;
 mod leaves;
 mod lock_holders;
 mod logs;
+mod mirrors;
 mod net;
 mod other_clusters;
 mod process_faults;
@@ -183,6 +184,7 @@ const SCENARIOS: &[(&str, Scenario)] = &[
     ("damage", swarm::damage),
     ("services", services::services),
     ("writes", writes::writes),
+    ("mirrors", mirrors::mirrors),
 ];
 
 /// Scenarios that must fail, so they only run as expected failures or by name.
@@ -199,6 +201,18 @@ const EXPECTED_FAILURES: &[ExpectedFailure] = &[ExpectedFailure {
 
 /// Old bugs that `bugs/run` reintroduces.
 const OLD_BUGS: &[ExpectedFailure] = &[
+    ExpectedFailure {
+        scenario: "mirrors",
+        bug: Some("index_cursor"),
+        message: "a mirror differs",
+        seeds: 0..3,
+    },
+    ExpectedFailure {
+        scenario: "mirrors",
+        bug: Some("trusted_pages"),
+        message: "a mirror differs",
+        seeds: 0..3,
+    },
     ExpectedFailure {
         scenario: "writes",
         bug: Some("sent_once"),
