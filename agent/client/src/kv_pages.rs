@@ -41,6 +41,9 @@ pub struct KvPosition {
     /// The index for the next blocking query. With 0, that query returns at once.
     pub index: u64,
     cursor: String,
+    /// Whether the cursor is that of a listing of several pages. The next election invalidates such a cursor, unless a read
+    /// without `stale` has confirmed it.
+    is_provisional: bool,
 }
 
 #[derive(Deserialize)]
@@ -89,6 +92,16 @@ impl Client {
         position: &mut KvPosition,
         params: &[(&str, Option<&str>)],
     ) -> Result<KvChanges<E>, Error> {
+        // Later pages must not be stale. A lagging server could return a page that is older than the cursor, and the changes in
+        // between would never be reported.
+        let mut current = params.to_vec();
+        current.retain(|(name, _)| !["stale", "max_stale"].contains(name));
+        let params = if position.is_provisional {
+            &current
+        } else {
+            params
+        };
+
         let index = position.index.to_string();
         let own = [
             ("changes-since", position.cursor.as_str()),
@@ -97,17 +110,13 @@ impl Client {
         ];
         let (mut first, mut index) = self.get_page(&path(prefix, &own, params)).await?;
 
-        // Read the remaining pages without `stale`. A lagging server could return a page that is older than the cursor, and the
-        // changes in between would never be reported.
-        let mut params = params.to_vec();
-        params.retain(|(name, _)| *name != "stale");
         let mut restarts = 0;
-        while !self.add_later_pages(prefix, &mut first, &params).await? {
+        while !self.add_later_pages(prefix, &mut first, &current).await? {
             if restarts == RESTARTS_MAX {
                 return Err(Error::UnstableListing);
             }
             restarts += 1;
-            let path = path(prefix, &[("changes-since", "")], &params);
+            let path = path(prefix, &[("changes-since", "")], &current);
             (first, index) = self.get_page(&path).await?;
         }
 
@@ -115,6 +124,7 @@ impl Client {
         *position = KvPosition {
             index,
             cursor: first.cursor,
+            is_provisional: !first.next.is_empty(),
         };
         Ok(KvChanges {
             whole: first.whole,
@@ -131,14 +141,15 @@ impl Client {
         first: &mut PageJson<E>,
         params: &[(&str, Option<&str>)],
     ) -> Result<bool, Error> {
-        while !first.next.is_empty() {
-            let path = path(prefix, &[("page-after", &first.next)], params);
+        let mut next = first.next.clone();
+        while !next.is_empty() {
+            let path = path(prefix, &[("page-after", &next)], params);
             let (page, _): (PageJson<E>, _) = self.get_page(&path).await?;
             if page.view() != first.view() {
                 return Ok(false);
             }
             first.entries.extend(page.entries);
-            first.next = page.next;
+            next = page.next;
         }
         Ok(true)
     }
@@ -166,4 +177,66 @@ fn path(prefix: &str, own: &[(&str, &str)], params: &[(&str, Option<&str>)]) -> 
     let all = [("recurse", None)].into_iter().chain(own);
     let query = query(all.chain(params.iter().copied()));
     format!("/v1/kv/{}{query}", escape_path(prefix))
+}
+
+#[cfg(test)]
+mod tests {
+    use agent_testing::ScriptedServer;
+
+    use super::*;
+
+    /// A response with one entry, which is a plain string.
+    fn page(whole: bool, cursor: &str, entry: &str, next: &str) -> (u16, &'static str) {
+        let page = serde_json::json!({
+            "Whole": whole, "Cursor": cursor, "Entries": [entry], "Deleted": [], "Next": next,
+        });
+        (200, page.to_string().leak())
+    }
+
+    async fn serve(pages: &[(u16, &'static str)]) -> (ScriptedServer, Client) {
+        let server = ScriptedServer::start(pages).await;
+        let client = Client::new(&server.address).expect("an address");
+        (server, client)
+    }
+
+    #[tokio::test]
+    async fn later_pages_and_the_first_changes_after_them_are_not_stale() {
+        for param in [("stale", None), ("max_stale", Some("5s"))] {
+            let (server, client) = serve(&[
+                page(true, "5-a1", "a", "a"),
+                page(false, "6-a1", "b", ""),
+                page(false, "6-a0", "c", ""),
+                page(false, "7-a0", "d", ""),
+            ])
+            .await;
+            let mut position = KvPosition::default();
+            for _ in 0..3 {
+                let changes = client
+                    .kv_changes::<String>("", &mut position, &[param])
+                    .await;
+                changes.expect("changes");
+            }
+
+            let lines = server.lines();
+            let are_stale: Vec<_> = lines.iter().map(|line| line.contains("stale")).collect();
+            assert_eq!(are_stale, [true, false, false, true], "{lines:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn listing_starts_again_without_waiting_if_a_page_does_not_fit() {
+        let (server, client) = serve(&[
+            page(true, "5-a1", "old", "old"),
+            page(false, "6-b1", "other", ""),
+            page(true, "6-b1", "a", "a"),
+            page(false, "7-b1", "b", ""),
+        ])
+        .await;
+        let mut position = KvPosition::default();
+        let changes = client.kv_changes::<String>("", &mut position, &[]).await;
+
+        assert_eq!(changes.expect("a listing").entries, ["a", "b"]);
+        assert_eq!(position.cursor, "6-b1");
+        assert!(!server.lines()[2].contains("index"));
+    }
 }
