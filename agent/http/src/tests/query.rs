@@ -201,3 +201,28 @@ async fn node_named_in_near_comes_first_even_if_it_has_no_coordinate() {
         assert_eq!(bench.nodes(&path).await, [node]);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn query_with_a_deleted_token_does_not_fall_back_to_the_callers_token() {
+    let server = TestServer::with_acls().await;
+    let client = server.start_other(2, json!({"server": false})).await;
+    server.put("/v1/agent/join/127.0.0.2", "").await.is(200, "");
+    server.web("n", &[], "passing").await;
+    let rules = r#"service "web" { policy = "read" } node "n" { policy = "read" }"#;
+    let owner = server.user(rules).await;
+    let caller = server.user(rules).await;
+    let query = json!({"Name": "q", "Token": owner.token, "Service": {"Service": "web"}});
+    server.prepare(query).await;
+    settle().await;
+
+    // A client does not see the query's token, and has a server run the search.
+    let callers = [client.with_token(&caller.token), caller];
+    for caller in &callers {
+        assert_eq!(caller.nodes("/v1/query/q/execute").await, ["n"]);
+    }
+    server.revoke(&owner).await;
+    for caller in &callers {
+        let refused = caller.get("/v1/query/q/execute").await;
+        refused.is(403, "ACL not found");
+    }
+}

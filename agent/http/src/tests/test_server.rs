@@ -168,11 +168,6 @@ impl TestServer {
         }
     }
 
-    async fn until_ready(&self) {
-        let health = self.node.own_health();
-        until("the agent is ready", async || health.not_ready().is_none()).await;
-    }
-
     /// Delays everything that this agent sends to other agents from now on.
     pub(super) fn set_delay(&self, delay: Duration) {
         self.network.set_delay(self.ip, delay);
