@@ -174,8 +174,8 @@ impl Endpoint {
     }
 
     /// Whether the method is `GET`.
-    pub(crate) fn is_get(&self) -> bool {
-        self.method == "GET"
+    pub(crate) const fn is_get(&self) -> bool {
+        matches!(self.method.as_bytes(), b"GET")
     }
 
     pub(crate) const fn params(self, params: &'static [&'static str]) -> Self {
@@ -206,6 +206,7 @@ impl Endpoint {
 
     /// Like [`Endpoint::blocks`], and the query keeps waiting while writes leave its response unchanged.
     pub(crate) const fn blocks_on(self, selection: Selection) -> Self {
+        assert!(self.is_get(), "only a read may be repeated");
         Self {
             selection: Some(selection),
             ..self.blocks()
@@ -213,6 +214,10 @@ impl Endpoint {
     }
 
     pub(crate) const fn datacenter(self, datacenter: Datacenter) -> Self {
+        assert!(
+            self.needs_acls || !matches!(datacenter, Datacenter::AclSource),
+            "call `needs_acls` first: only ACL endpoints look up their source"
+        );
         Self { datacenter, ..self }
     }
 

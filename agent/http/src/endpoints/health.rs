@@ -19,39 +19,15 @@ use agent_state::{Check, ServiceHealth};
 
 pub(crate) const ENDPOINTS: &[Endpoint] = &[
     endpoint!(GET, "/v1/health/service/", CheckedByServer, service)
-        .params(&[
-            "passing",
-            "tag",
-            "filter",
-            "near",
-            "node-meta",
-            "merge-central-config",
-            "peer",
-        ])
+        .params(INSTANCE_PARAMS)
         .blocks_on(Selection::ByFilterOrToken)
         .subject(Subject::Service),
     endpoint!(GET, "/v1/health/connect/", CheckedByServer, connect)
-        .params(&[
-            "passing",
-            "tag",
-            "filter",
-            "near",
-            "node-meta",
-            "merge-central-config",
-            "peer",
-        ])
+        .params(INSTANCE_PARAMS)
         .blocks_on(Selection::ByFilterOrToken)
         .subject(Subject::Service),
     endpoint!(GET, "/v1/health/ingress/", CheckedByServer, ingress)
-        .params(&[
-            "passing",
-            "tag",
-            "filter",
-            "near",
-            "node-meta",
-            "merge-central-config",
-            "peer",
-        ])
+        .params(INSTANCE_PARAMS)
         .blocks_on(Selection::ByFilterOrToken)
         .subject(Subject::Service),
     endpoint!(GET, "/v1/health/node/", CheckedByServer, node)
@@ -64,6 +40,17 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
     endpoint!(GET, "/v1/health/state/", CheckedByServer, state)
         .params(&["filter", "near", "node-meta"])
         .blocks_on(Selection::ByFilterOrToken),
+];
+
+/// The parameters of the endpoints that list instances.
+const INSTANCE_PARAMS: &[&str] = &[
+    "passing",
+    "tag",
+    "filter",
+    "near",
+    "node-meta",
+    "merge-central-config",
+    "peer",
 ];
 
 /// The instances of a service, with their checks.

@@ -1,6 +1,7 @@
 //! `/v1/kv/`
 
 use hyper::StatusCode;
+use serde::Serialize;
 use uuid::Uuid;
 
 use super::kv_pages;
@@ -48,6 +49,9 @@ async fn get(context: &Context, request: &Request) -> Result<Response, Error> {
 
     if !is_prefix {
         entry(context, &params, key).await
+    } else if kv_pages::is_requested(&params) {
+        // Boxed: 736 bytes, which every blocking query on a key would hold.
+        Box::pin(kv_pages::read(context, &params, key, form(&params))).await
     } else if params.has("keys") {
         keys(context, &params, key).await
     } else {
@@ -76,52 +80,51 @@ fn raw(entry: &KvEntry) -> Response {
 }
 
 async fn entries(context: &Context, params: &Params, prefix: String) -> Result<Response, Error> {
-    if kv_pages::is_requested(params) {
-        return Box::pin(kv_pages::read(context, params, prefix, KvForm::Entries)).await;
-    }
-
     let query = queries::kv_list(prefix);
-    render::list(
-        context,
-        params,
-        &query,
-        Some(Shape::Entries),
-        async |entries| {
-            if entries.is_empty() {
-                return Ok(empty(StatusCode::NOT_FOUND));
-            }
-            Ok(
-                context.list(params, ResultFilter::default(), entries, |entry, out| {
-                    out.push(entry)
-                }),
-            )
-        },
-    )
-    .await
+    let show = async |entries: Vec<_>| {
+        if entries.is_empty() {
+            return Ok(empty(StatusCode::NOT_FOUND));
+        }
+        Ok(array(context, params, entries))
+    };
+    render::list(context, params, &query, Some(Shape::Entries), show).await
 }
 
 async fn keys(context: &Context, params: &Params, prefix: String) -> Result<Response, Error> {
-    // `seperator` is the original misspelling, which clients still send.
-    let separator = params.get("separator").or(params.get("seperator"));
-    let separator = separator.unwrap_or_default().to_owned();
-    if kv_pages::is_requested(params) {
-        let form = KvForm::Keys { separator };
-        return Box::pin(kv_pages::read(context, params, prefix, form)).await;
-    }
-
     let is_root = prefix.is_empty();
-    let query = queries::kv_keys(prefix, separator);
-    render::list(context, params, &query, Some(Shape::Keys), async |keys| {
+    let query = queries::kv_keys(prefix, separator(params));
+    let show = async |keys: Vec<_>| {
         if keys.is_empty() && !is_root {
             return Ok(empty(StatusCode::NOT_FOUND));
         }
-        Ok(
-            context.list(params, ResultFilter::default(), keys, |key, out| {
-                out.push(key)
-            }),
-        )
-    })
-    .await
+        Ok(array(context, params, keys))
+    };
+    render::list(context, params, &query, Some(Shape::Keys), show).await
+}
+
+fn array<T: Serialize + Send + Sync + 'static>(
+    context: &Context,
+    params: &Params,
+    rows: Vec<T>,
+) -> Response {
+    let unfiltered = ResultFilter::default();
+    context.list(params, unfiltered, rows, |row, out| out.push(row))
+}
+
+/// Whether a page lists key names or entries.
+fn form(params: &Params) -> KvForm {
+    if params.has("keys") {
+        let separator = separator(params);
+        KvForm::Keys { separator }
+    } else {
+        KvForm::Entries
+    }
+}
+
+fn separator(params: &Params) -> String {
+    // `seperator` is the original misspelling, which clients still send.
+    let separator = params.get("separator").or(params.get("seperator"));
+    separator.unwrap_or_default().to_owned()
 }
 
 /// Writes a key, and can acquire or release its lock.

@@ -184,8 +184,8 @@ impl Routed<'_> {
     }
 }
 
-/// Each step is boxed, and only if the request needs it. Otherwise every blocking query would hold the futures of all steps: 208
-/// bytes for a token, and 312 for another datacenter. It takes about 4,000 bytes in all.
+/// These steps return boxed futures, so that a request holds only those that it needs: 208 bytes for a token, and 312 for another
+/// datacenter. For comparison, a blocking query holds about 4,000 bytes in all.
 impl Context {
     /// Runs the handler in the request's datacenter, with its token's permissions if it has a token.
     pub(super) fn dispatch<'a>(

@@ -1,7 +1,7 @@
 //! Checks the query parameters of a request against its endpoint's row. Pure.
 //!
-//! A parameter that the endpoint does not use is refused if the request might do something else than its sender meant. Otherwise it is listed in a warning
-//! header.
+//! A parameter that the endpoint does not use is refused if the request might do something else than its sender meant.
+//! Otherwise it is listed in a warning header.
 
 use std::collections::BTreeSet;
 
