@@ -80,8 +80,7 @@ impl Request {
             path.truncate(query);
         }
         params.cache_control = head.cache_control;
-        // Default to Consul's snapshot format only for third-party clients. This project's own clients send no `User-Agent`, and
-        // in release 0.2.0 they cannot read Consul's format.
+        // Default to Consul's snapshot format only for third-party clients. This project's own clients send no `User-Agent`.
         if head.has_user_agent && path == "/v1/snapshot" && !params.has("format") {
             params.set("format", "consul");
         }

@@ -28,7 +28,7 @@ pub(crate) async fn raise_indexes(old: &ReadOnly, new: &Target) -> Option<String
         if new.send(&request).await.is_ok() {
             return None;
         }
-        "that requires a management token and release 0.5.0 or later on the new cluster"
+        "that requires a management token on the new cluster"
     };
     Some(format!(
         "Warning: the indexes of the new cluster cannot be raised, because {reason}. Restart programs that use blocking queries when they switch to the new cluster; otherwise they miss changes until their queries time out"

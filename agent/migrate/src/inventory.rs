@@ -426,7 +426,7 @@ fn report_other_ids(old: &mut Inventory, new: &Inventory) {
     });
     for (name, id, there) in ids.collect::<Vec<_>>() {
         let reason = format!(
-            "the query has the ID {there} in the new cluster instead of {id}: delete it there, and copy it again. Only agents since 0.3.0 keep IDs"
+            "the query has the ID {there} in the new cluster instead of {id}: delete it there, and copy it again"
         );
         old.fail(name, reason);
     }

@@ -83,10 +83,7 @@ fn file_lines(comparison: &StateComparison) -> Vec<String> {
 
     let lines = servers.iter().map(|server| {
         let node = &server.node;
-        let detail = match server.files_detail.as_str() {
-            "" => "this agent runs a release before 0.7.0",
-            detail => detail,
-        };
+        let detail = &server.files_detail;
         let line = match server.files {
             FileResult::Intact => format!("The files of {node} are intact."),
             FileResult::Repaired => {

@@ -21,10 +21,9 @@ use agent_state::{
 
 pub(crate) const ENDPOINTS: &[Endpoint] = &[
     endpoint!(GET, "/v1/history/kv/", CheckedByServer, history, Keys)
-        .params(&["recurse", "deleted", "exact"])
+        .params(HISTORY_PARAMS)
         .blocks(),
-    endpoint!(DELETE, "/v1/history/kv/", CheckedByServer, purge, Keys)
-        .params(&["recurse", "deleted", "exact"]),
+    endpoint!(DELETE, "/v1/history/kv/", CheckedByServer, purge, Keys).params(HISTORY_PARAMS),
     endpoint!(
         GET,
         "/v1/history/config/",
@@ -32,7 +31,7 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
         history,
         Entries
     )
-    .params(&["recurse", "deleted", "exact"])
+    .params(HISTORY_PARAMS)
     .blocks(),
     endpoint!(
         DELETE,
@@ -41,18 +40,20 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
         purge,
         Entries
     )
-    .params(&["recurse", "deleted", "exact"]),
+    .params(HISTORY_PARAMS),
     endpoint!(GET, "/v1/undo/kv/", CheckedByServer, plan_undo, Keys)
-        .params(&["recurse", "to", "time", "read-at", "count", "exact"])
+        .params(UNDO_PARAMS)
         .blocks(),
-    endpoint!(PUT, "/v1/undo/kv/", CheckedByServer, undo, Keys)
-        .params(&["recurse", "to", "time", "read-at", "count", "exact"]),
+    endpoint!(PUT, "/v1/undo/kv/", CheckedByServer, undo, Keys).params(UNDO_PARAMS),
     endpoint!(GET, "/v1/undo/config/", CheckedByServer, plan_undo, Entries)
-        .params(&["recurse", "to", "time", "read-at", "count", "exact"])
+        .params(UNDO_PARAMS)
         .blocks(),
 ];
 
-const OFF: &str = "the history is off: set history { enabled = true } on the servers. Recording starts when all servers run 0.4.0 or later. To restore keys from a snapshot instead, run 'agent snapshot restore -prefix'";
+const HISTORY_PARAMS: &[&str] = &["recurse", "deleted", "exact"];
+const UNDO_PARAMS: &[&str] = &["recurse", "to", "time", "read-at", "count", "exact"];
+
+const OFF: &str = "the history is off: set history { enabled = true } on the servers. To restore keys from a snapshot instead, run 'agent snapshot restore -prefix'";
 
 /// Lists changes, or deleted names.
 async fn history(

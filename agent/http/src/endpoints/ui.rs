@@ -89,7 +89,7 @@ async fn node(context: &Context, request: &Request) -> Result<Response, Error> {
 struct Versions {
     /// The version of Consul that an agent is compatible with, by address.
     compatible: BTreeMap<String, String>,
-    /// The agent's own version, by node id; empty for 0.2.0 and older. Only with `?release`.
+    /// The agent's own version, by node id. Only with `?release`.
     releases: BTreeMap<Uuid, String>,
 }
 

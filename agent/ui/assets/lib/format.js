@@ -83,8 +83,8 @@ export const UNKNOWN = "–";
 
 /**
  * The version of an agent.
- * @param {string} [release] Empty for an agent that does not announce one; undefined if no agent is known.
+ * @param {string} [release] Empty or undefined if no agent is known.
  */
 export function version(release) {
-  return release === undefined ? UNKNOWN : release || "0.2.0 or older";
+  return release || UNKNOWN;
 }

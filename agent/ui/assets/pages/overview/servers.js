@@ -70,8 +70,8 @@ function serverHealth({ Healthy }) {
 }
 
 /** @param {Server} server */
-function release({ Version, Release }) {
-  return version(Version || Release ? Release : undefined);
+function release({ Release }) {
+  return version(Release);
 }
 
 /** @param {Server} server */
