@@ -51,7 +51,7 @@ impl Server {
         let Some(limit) = limit else {
             return Either::Left(read);
         };
-        // Boxed, to keep the future of other reads small.
+        // Boxed: up to 1.5 KB, which reads without a limit do not need.
         Either::Right(Box::pin(async move {
             tokio::select! {
                 biased;

@@ -195,7 +195,7 @@ impl Route<'_> {
         if hint.needs_relay(leader, Instant::now())
             && let Some(follower) = self.server_other_than(leader)
         {
-            // Boxed, to keep the future of every request small.
+            // Boxed, because every request would otherwise hold these 1.7 KB.
             return Ok(Box::pin(self.relay(follower, request, deadline)).await);
         }
 
@@ -230,7 +230,7 @@ impl Route<'_> {
         let interval = SEARCH_INTERVAL.max(self.router.spread_time());
         loop {
             sleep(interval).await;
-            // Boxed, to keep the future of every request small.
+            // Boxed, because every request would otherwise hold these 1.9 KB.
             if hint.claim_search(Instant::now(), interval) {
                 let _ = Box::pin(timeout(SEARCH_TIME_MAX, self.find_leader_other_than(old))).await;
             }

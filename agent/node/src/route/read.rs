@@ -43,7 +43,7 @@ impl<'a> Route<'a> {
             Some(Ok(large)) => Some(Box::new(large)),
             None => None,
         };
-        // Boxed, to keep the future of an immediate read small.
+        // Boxed: 1.1 KB, which an immediate read does not need.
         Either::Right(Box::pin(async move {
             let found = match found {
                 Some(found) => *found,

@@ -94,7 +94,7 @@ impl Route<'_> {
         until: Instant,
     ) -> Result<Found, Error> {
         let quorum = options.consistency == Consistency::Consistent;
-        // Boxed, so that this step takes no memory during the long wait below: thousands of reads may be waiting.
+        // Boxed, so that these 168 bytes are freed before the long wait below: thousands of reads may be waiting.
         let index = Box::pin(self.leader_read_index(server, quorum, until)).await?;
         let applied = server.shared.changed(&Query::Noop, index.saturating_sub(1));
         let _ = Box::pin(timeout(CATCH_UP, applied)).await;

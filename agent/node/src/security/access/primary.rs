@@ -340,8 +340,7 @@ impl Route<'_> {
     /// Caches the caller's token, if it belongs to the primary datacenter and is not cached.
     pub(crate) async fn fetch_primary_token(self) {
         if self.lacks_primary_token() {
-            // Boxed, to keep the future of every request small.
-            Box::pin(self.refresh_primary_token()).await;
+            self.refresh_primary_token().await;
         }
     }
 
