@@ -208,7 +208,7 @@ fn requests_need_the_permission_in_the_row_of_their_endpoint() {
         let is_same = match endpoint.permission {
             Permission::Public => ["public", "secret"].contains(&needed),
             Permission::Agent(resource, access) | Permission::Host(resource, access) => {
-                needed == format!("{}:{}", resource.name(), access.name())
+                needed == format!("{}:{access:?}", resource.name()).to_lowercase()
             }
             Permission::Diagnosis => needed == "operator:read",
             Permission::CheckedByServer | Permission::CheckedByHandler | Permission::Report => {
