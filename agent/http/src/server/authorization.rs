@@ -86,9 +86,7 @@ impl Context {
     /// `/v1/agent/self`. The caller then has no permissions, so the names of other clients and of services stay hidden.
     async fn check_diagnosis(&self) -> Result<Permissions, NodeError> {
         let permissions = match self.node().permissions().await {
-            Err(NodeError::NoLeader | NodeError::NoServers | NodeError::Unknown(_))
-                if !self.settings().acl =>
-            {
+            Err(error) if is_outage(&error) && !self.settings().acl => {
                 return Ok(Permissions::Unresolved);
             }
             resolved => resolved?,
@@ -160,5 +158,34 @@ impl Context {
 
     async fn is_denied(&self, permission: Permission) -> bool {
         matches!(self.check(permission).await, Err(NodeError::Denied(_)))
+    }
+}
+
+/// Whether a token lookup failed because no server could answer. A limit is no outage, because any caller can exhaust it.
+fn is_outage(error: &NodeError) -> bool {
+    matches!(
+        error,
+        NodeError::NoLeader | NodeError::NoServers | NodeError::Unknown(_)
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn limits_and_denials_do_not_open_the_diagnosis_as_an_outage_does() {
+        for (error, expected) in [
+            (NodeError::NoLeader, true),
+            (NodeError::NoServers, true),
+            (NodeError::TIMEOUT, true),
+            (NodeError::RateExceeded, false),
+            (NodeError::LeaderRateExceeded, false),
+            (NodeError::CallRateExceeded, false),
+            (NodeError::Busy, false),
+            (NodeError::Denied("ACL not found".into()), false),
+        ] {
+            assert_eq!(is_outage(&error), expected, "{error:?}");
+        }
     }
 }
