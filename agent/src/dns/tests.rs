@@ -66,10 +66,8 @@ impl TestServer {
         let tokens =
             json!({"initial_management": MANAGEMENT, "agent": MANAGEMENT, "dns": DNS_TOKEN});
         let acl = json!({"enabled": true, "default_policy": "deny", "tokens": tokens});
-        let dns = Self::of(
-            start_node(&Arc::default(), 1, json!({"acl": acl})).await,
-            "",
-        );
+        let config = json!({"acl": acl, "telemetry": {"prometheus_retention_time": "1m"}});
+        let dns = Self::of(start_node(&Arc::default(), 1, config).await, "");
         dns.create_token(DNS_TOKEN, dns_rules).await;
         dns
     }
@@ -203,6 +201,15 @@ impl TestServer {
         let cached = found.then(|| Message::from_vec(&bytes).unwrap())?;
         assert_eq!(cached.metadata.id, other.metadata.id);
         Some(cached)
+    }
+
+    /// The number of reads of a server with ACLs. Each read times the lookup of its token.
+    fn reads(&self) -> u64 {
+        let metrics = self.node.metrics().prometheus().unwrap();
+        let count = metrics
+            .lines()
+            .find_map(|line| line.strip_prefix("consul_acl_ResolveToken_count "));
+        count.unwrap().parse().unwrap()
     }
 
     async fn instances(&self, message: &Message) -> usize {
@@ -522,6 +529,26 @@ async fn cached_answer_is_used_until_the_state_changes() {
         let cached = dns.cached(&ask).expect("cached again");
         assert_eq!(lines(&cached.answers), wanted);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn cached_answer_needs_no_read() {
+    let dns = TestServer::with_acls(READ_CATALOG).await;
+    dns.web("n1", "10.0.0.1", service("", 80, &[]), CheckStatus::Passing)
+        .await;
+    let ask = question("web.service.consul.", RecordType::A);
+    let packet = ask.to_vec().unwrap();
+
+    // `TestServer::send` would add a read of its own.
+    let before = dns.reads();
+    let response = dns.server.respond(&packet, Transport::Udp, CLIENT).await;
+    assert!(response.is_some());
+    let after_miss = dns.reads();
+    assert!(after_miss > before, "a miss reads the state");
+
+    let cached = dns.cached(&ask).expect("nothing has changed");
+    assert_eq!(lines(&cached.answers), ["web.service.consul. 0 A 10.0.0.1"]);
+    assert_eq!(dns.reads(), after_miss);
 }
 
 #[tokio::test(start_paused = true)]
