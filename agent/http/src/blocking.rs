@@ -137,18 +137,15 @@ impl Read {
         if found.is_large(query.query()) {
             agent_env::move_to_pool().await;
         }
-        let (answer, headers) = self.answer_here(context, found, query.query());
-        Ok((typed(answer)?, headers))
-    }
 
-    fn answer_here(&self, context: &Context, found: Found, query: &Query) -> (Answer, Headers) {
         let headers = self.headers(context, &found, 0);
-        let reply = found.reply_here(query);
+        let mut reply = found.reply_here(query.query());
         let headers = Headers {
             index: reply.index.max(1),
             ..headers.filtered(context, reply.filtered)
         };
-        (translated(context, reply.answer), headers)
+        reply.answer = translated(context, reply.answer);
+        Ok((reply.typed()?.answer, headers))
     }
 
     /// Builds the response headers for a result with this index.
@@ -185,11 +182,6 @@ pub(super) fn translated(context: &Context, mut answer: Answer) -> Answer {
         translate::to_wan(&mut answer);
     }
     answer
-}
-
-/// Converts an answer to the result type of its query.
-pub(super) fn typed<T: FromAnswer>(answer: Answer) -> Result<T, Error> {
-    Ok(T::from_answer(answer).ok_or(node::Error::UNEXPECTED_RESPONSE)?)
 }
 
 /// Reads from the node. Blocks if the request has `?index=`.
@@ -235,9 +227,7 @@ pub(super) async fn read_or_last_known<T: FromAnswer>(
     }
 
     let found = cached.find(context, query.query()).await?;
-    let headers = cached.headers(context, &found, found.index(query.query()));
-    let reply = found.reply(query.query()).await.typed()?;
-    Ok((reply.answer, headers.filtered(context, reply.filtered)))
+    cached.answer(context, found, query).await
 }
 
 /// Refuses `?ns=` and `?partition=`, which need Consul Enterprise.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::Context;
-use super::blocking::{Read, translated, typed};
+use super::blocking::{Read, translated};
 use super::error::Error;
 use super::request::Params;
 use super::response::{self, Body, Response};
@@ -152,9 +152,10 @@ impl List<'_> {
         let (response, is_filtered) = match found.whole_catalog().and_then(from_catalog) {
             Some(response) => (response, false),
             None => {
-                let reply = found.reply_here(query);
-                let rows = typed(translated(context, reply.answer))?;
-                (render(rows).await?, reply.filtered)
+                let mut reply = found.reply_here(query);
+                reply.answer = translated(context, reply.answer);
+                let reply = reply.typed()?;
+                (render(reply.answer).await?, reply.filtered)
             }
         };
 
