@@ -48,12 +48,11 @@ pub(super) async fn read(
     };
     let since = page_query.since();
     let query = queries::kv_page(page_query);
-    let is_stale = Read::new(context, params, query.query())?.consistency() == Consistency::Stale;
 
     let render = async |mut page: Box<KvPage>| {
         if let Some(since) = since
-            && is_stale
             && !page.is_whole
+            && Read::new(context, params, query.query())?.consistency() == Consistency::Stale
         {
             page.cursor = page.cursor.as_provisional_as(since);
         }
