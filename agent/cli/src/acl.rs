@@ -104,16 +104,16 @@ impl FormatFlags {
             return Ok(0);
         }
         let with_meta = flags::on(self.meta);
-        match value {
-            Value::Array(rows) => {
-                for (number, row) in rows.iter().enumerate() {
-                    let gap = if number > 0 { "\n" } else { "" };
-                    write!(io.out, "{gap}{}", pretty(row, with_meta))?;
-                }
+        let rows = value
+            .as_array()
+            .map_or(std::slice::from_ref(value), Vec::as_slice);
+        io.print_list(|out| {
+            for (number, row) in rows.iter().enumerate() {
+                let gap = if number > 0 { "\n" } else { "" };
+                write!(out, "{gap}{}", pretty(row, with_meta))?;
             }
-            row => write!(io.out, "{}", pretty(row, with_meta))?,
-        }
-        Ok(0)
+            Ok(())
+        })
     }
 }
 
@@ -157,10 +157,15 @@ impl Lines {
     }
 
     fn line(&mut self, label: &str, value: &str) {
-        let label = format!("{label}:");
+        self.text.push_str(label);
+        self.text.push(':');
         let value = escape::line(value);
-        let line = format!("{label:<width$}{value}", width = self.width);
-        self.text.push_str(line.trim_end());
+        let value = value.trim_end();
+        if !value.is_empty() {
+            let padding = self.width.saturating_sub(label.len() + 1);
+            self.text.extend(std::iter::repeat_n(' ', padding));
+            self.text.push_str(value);
+        }
         self.text.push('\n');
     }
 
@@ -193,38 +198,37 @@ impl Lines {
         if lines.peek().is_none() {
             return;
         }
-        self.text.push_str(&format!("{title}:\n"));
+        self.text.extend([title, ":\n"]);
         for line in lines {
-            self.text.push_str(&format!("   {}\n", escape::line(&line)));
+            self.text.extend(["   ", &escape::line(&line), "\n"]);
         }
     }
 
     /// Adds the policies, roles and identities of a token or a role.
     fn grants(&mut self, row: &Value) {
-        let list = |key: &str| row[key].as_array().cloned().unwrap_or_default();
+        let list = |key: &str| row[key].as_array().map_or(&[][..], Vec::as_slice).iter();
         let links = |key: &str| {
-            let links = list(key).into_iter();
-            links.map(|link| format!("{} - {}", text(&link, "ID"), text(&link, "Name")))
+            list(key).map(|link| format!("{} - {}", text(link, "ID"), text(link, "Name")))
         };
         self.section("Policies", links("Policies"));
         self.section("Roles", links("Roles"));
-        let services = list("ServiceIdentities").into_iter().map(|identity| {
-            let name = text(&identity, "ServiceName").to_owned();
-            format!("{name} (Datacenters: {})", datacenters(&identity))
+        let services = list("ServiceIdentities").map(|identity| {
+            let name = text(identity, "ServiceName");
+            format!("{name} (Datacenters: {})", datacenters(identity))
         });
         self.section("Service Identities", services);
-        let nodes = list("NodeIdentities").into_iter().map(|identity| {
-            let name = text(&identity, "NodeName").to_owned();
-            format!("{name} (Datacenter: {})", text(&identity, "Datacenter"))
+        let nodes = list("NodeIdentities").map(|identity| {
+            let name = text(identity, "NodeName");
+            format!("{name} (Datacenter: {})", text(identity, "Datacenter"))
         });
         self.section("Node Identities", nodes);
-        let templated = list("TemplatedPolicies").into_iter().map(|policy| {
-            let mut line = text(&policy, "TemplateName").to_owned();
+        let templated = list("TemplatedPolicies").map(|policy| {
+            let mut line = text(policy, "TemplateName").to_owned();
             let name = variable(&policy["TemplateVariables"]);
             if !name.is_empty() {
                 line.push_str(&format!(" (Name: {name})"));
             }
-            line.push_str(&format!(" (Datacenters: {})", datacenters(&policy)));
+            line.push_str(&format!(" (Datacenters: {})", datacenters(policy)));
             line
         });
         self.section("Templated Policies", templated);

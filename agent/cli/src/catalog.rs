@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use super::api::{ApiFlags, ServerFlags};
 use super::help::Example as _;
 use super::ignored::{self, Rule};
-use super::{CommandResult, Failure, Io, Line, escape, table};
+use super::{CommandResult, Failure, Io, Line, table};
 use agent_client::Client;
 use agent_client::api::catalog::Node;
 use agent_client::api::{self, Request};
@@ -56,10 +56,7 @@ async fn datacenters(flags: DatacentersFlags, io: &mut Io<'_>) -> CommandResult 
         .send(&request)
         .await
         .map_err(Failure::because("Error listing datacenters"))?;
-    for name in names {
-        writeln!(io.out, "{}", escape::line(&name))?;
-    }
-    Ok(0)
+    io.print_names(&names)
 }
 
 /// Lists the nodes of a datacenter.
@@ -216,10 +213,7 @@ async fn services(flags: ServicesFlags, line: &Line<'_>, io: &mut Io<'_>) -> Com
         return Ok(0);
     }
     if flags.tags != Some(true) {
-        for name in services.keys() {
-            writeln!(io.out, "{}", escape::line(name))?;
-        }
-        return Ok(0);
+        return io.print_names(services.keys());
     }
     let rows: Vec<_> = services
         .into_iter()

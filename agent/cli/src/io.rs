@@ -1,6 +1,6 @@
 //! Input, output and result of a command.
 
-use std::io::{self, ErrorKind, Read, Write};
+use std::io::{self, BufWriter, ErrorKind, Read, Write};
 
 use agent_data_dir::LockError;
 use agent_env::{bounded_file, startup, text_file};
@@ -77,6 +77,29 @@ impl Failure {
 }
 
 impl Io<'_> {
+    /// Prints a list through a buffer. Standard output alone makes a system call for each line.
+    pub(crate) fn print_list(
+        &mut self,
+        print: impl FnOnce(&mut dyn Write) -> io::Result<()>,
+    ) -> CommandResult {
+        let mut out = BufWriter::new(&mut *self.out);
+        print(&mut out)?;
+        out.flush()?;
+        Ok(0)
+    }
+
+    /// Prints names, each escaped and on its own line.
+    pub(crate) fn print_names<'n>(
+        &mut self,
+        names: impl IntoIterator<Item = &'n String>,
+    ) -> CommandResult {
+        self.print_list(|out| {
+            names
+                .into_iter()
+                .try_for_each(|name| writeln!(out, "{}", super::escape::line(name)))
+        })
+    }
+
     /// Reads a text file, or standard input for `-`.
     pub(crate) fn read_text(&mut self, file: &str) -> Result<String, Failure> {
         let failed = "Failed to load data";

@@ -1,5 +1,7 @@
 //! `agent kv get`.
 
+use std::io::Write;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
@@ -69,10 +71,7 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
             .params(params);
         let keys = omissions.read_list(&client, &request).await;
         omissions.warn(io);
-        for key in keys.map_err(Failure::because(failed))? {
-            writeln!(io.out, "{}", escape::line(&key))?;
-        }
-        return Ok(0);
+        return io.print_names(&keys.map_err(Failure::because(failed))?);
     }
 
     if on(flags.recurse) {
@@ -80,18 +79,7 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
         let pairs = omissions.read_list(&client, &request).await;
         let pairs = pairs.map_err(Failure::because(failed))?;
         omissions.warn(io);
-        for (i, pair) in pairs.iter().enumerate() {
-            if on(flags.detailed) {
-                if i > 0 {
-                    writeln!(io.out)?;
-                }
-                print_detailed(pair, &flags, io)?;
-            } else {
-                write!(io.out, "{}:", escape::line(&pair.key))?;
-                print_value(pair, on(flags.base64), io)?;
-            }
-        }
-        return Ok(0);
+        return io.print_list(|out| print_all(&pairs, &flags, out));
     }
 
     let Some(pair) = client
@@ -102,24 +90,39 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
         return Err(Failure::Message(format!("Error! No key exists at: {key}")));
     };
     if on(flags.detailed) {
-        print_detailed(&pair, &flags, io)?
+        print_detailed(&pair, &flags, io.out)?
     } else {
-        print_value(&pair, on(flags.base64), io)?
+        print_value(&pair, on(flags.base64), io.out)?
     }
     Ok(0)
 }
 
-/// Prints the value and a newline.
-fn print_value(pair: &KvPair, base64: bool, io: &mut Io<'_>) -> std::io::Result<()> {
-    if base64 {
-        io.out.write_all(STANDARD.encode(&pair.value).as_bytes())?
-    } else {
-        io.out.write_all(&pair.value)?
+fn print_all(pairs: &[KvPair], flags: &Flags, out: &mut dyn Write) -> std::io::Result<()> {
+    for (i, pair) in pairs.iter().enumerate() {
+        if flags::on(flags.detailed) {
+            if i > 0 {
+                writeln!(out)?;
+            }
+            print_detailed(pair, flags, out)?;
+        } else {
+            write!(out, "{}:", escape::line(&pair.key))?;
+            print_value(pair, flags::on(flags.base64), out)?;
+        }
     }
-    io.out.write_all(b"\n")
+    Ok(())
 }
 
-fn print_detailed(pair: &KvPair, flags: &Flags, io: &mut Io<'_>) -> std::io::Result<()> {
+/// Prints the value and a newline.
+fn print_value(pair: &KvPair, base64: bool, out: &mut dyn Write) -> std::io::Result<()> {
+    if base64 {
+        out.write_all(STANDARD.encode(&pair.value).as_bytes())?
+    } else {
+        out.write_all(&pair.value)?
+    }
+    out.write_all(b"\n")
+}
+
+fn print_detailed(pair: &KvPair, flags: &Flags, out: &mut dyn Write) -> std::io::Result<()> {
     let session = match pair.session.as_deref() {
         None | Some("") => "-",
         Some(session) => session,
@@ -132,11 +135,11 @@ fn print_detailed(pair: &KvPair, flags: &Flags, io: &mut Io<'_>) -> std::io::Res
         ("ModifyIndex", pair.modify_index.to_string()),
         ("Session", session.to_owned()),
     ] {
-        writeln!(io.out, "{name:<17}{}", escape::line(&value))?;
+        writeln!(out, "{name:<17}{}", escape::line(&value))?;
     }
     if flags::on(flags.keys) {
         return Ok(());
     }
-    write!(io.out, "{:<17}", "Value")?;
-    print_value(pair, flags::on(flags.base64), io)
+    write!(out, "{:<17}", "Value")?;
+    print_value(pair, flags::on(flags.base64), out)
 }
