@@ -243,17 +243,15 @@ impl State {
         self.window = window;
     }
 
-    /// The values for quantiles, sorted.
-    fn sorted_values(&mut self, window: u64) -> Vec<f64> {
+    /// The values for quantiles.
+    fn recent_values(&mut self, window: u64) -> Vec<f64> {
         self.advance(window);
         let count = if self.expires {
             (self.current.count + self.previous.count) as usize
         } else {
             KEPT_VALUES
         };
-        let mut values: Vec<f64> = self.values.iter().rev().take(count).copied().collect();
-        values.sort_by(f64::total_cmp);
-        values
+        self.values.iter().rev().take(count).copied().collect()
     }
 }
 
@@ -436,11 +434,11 @@ impl Metrics {
                     let _ = writeln!(text, "{name}{} {}", braced(&labels), state.total.sum);
                 }
                 Kind::Sample => {
-                    let sorted = state.sorted_values(self.window());
+                    let mut values = state.recent_values(self.window());
                     for quantile in QUANTILES {
                         let mut labels = labels.clone();
                         labels.push(format!("quantile=\"{quantile}\""));
-                        let value = at_quantile(&sorted, quantile);
+                        let value = at_quantile(&mut values, quantile);
                         let _ = writeln!(text, "{name}{} {value}", braced(&labels));
                     }
                     let labels = braced(&labels);
@@ -552,10 +550,12 @@ fn braced(labels: &[String]) -> String {
 }
 
 /// The nearest-rank quantile; `NaN` without values, as in Prometheus' own libraries.
-fn at_quantile(sorted: &[f64], quantile: f64) -> String {
-    let rank = (quantile * sorted.len() as f64).ceil() as usize;
-    match sorted.get(rank.saturating_sub(1)) {
-        Some(value) => value.to_string(),
-        None => "NaN".to_owned(),
+fn at_quantile(values: &mut [f64], quantile: f64) -> f64 {
+    if values.is_empty() {
+        return f64::NAN;
     }
+    let rank = (quantile * values.len() as f64).ceil() as usize;
+    *values
+        .select_nth_unstable_by(rank.saturating_sub(1), f64::total_cmp)
+        .1
 }
