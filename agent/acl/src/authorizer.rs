@@ -68,8 +68,7 @@ impl Authorizer {
             }
         }
 
-        let digest = ring::digest::digest(&ring::digest::SHA256, &bytes);
-        digest.as_ref().try_into().expect("SHA-256 has 32 bytes")
+        sha256(&bytes)
     }
 
     /// Combines rules. Of several rules for the same name, `deny` wins, then the highest access level.
@@ -248,6 +247,11 @@ impl Authorizer {
     fn allows_by_default(&self, resource: Resource) -> bool {
         self.default == DefaultPolicy::Allow && resource != Resource::Acl
     }
+}
+
+pub(crate) fn sha256(bytes: &[u8]) -> [u8; 32] {
+    let digest = ring::digest::digest(&ring::digest::SHA256, bytes);
+    digest.as_ref().try_into().expect("SHA-256 has 32 bytes")
 }
 
 fn is_granted(grant: Option<Access>, access: Access) -> bool {

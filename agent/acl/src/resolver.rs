@@ -5,13 +5,17 @@ use std::sync::Arc;
 
 use parking_lot::RwLock;
 
+use super::authorizer::sha256;
 use super::{DefaultPolicy, Denied, ResolvedToken, SharedResolvedToken, TokenRules};
 use agent_state::{ANONYMOUS_SECRET, Acl};
 
 /// Maximum number of cached tokens. A service token takes a few hundred bytes.
 const CACHED_TOKENS_MAX: usize = 16 * 1024;
 
-/// Resolves tokens from the ACL tables, with a cache that is valid until the tables change.
+/// Number of new tokens after which the cache drops those that were last used before an ACL change, such as logged-out tokens.
+const SWEEP_INTERVAL: usize = 256;
+
+/// Resolves tokens from the ACL tables, with a cache of their compiled rules.
 #[derive(Debug)]
 pub struct Resolver {
     datacenter: String,
@@ -22,9 +26,20 @@ pub struct Resolver {
 
 #[derive(Debug, Default)]
 struct TokenCache {
-    /// [`Acl::grants_index`] at which the cached tokens were resolved.
+    /// By secret.
+    tokens: HashMap<Box<str>, CachedToken>,
+    /// The [`Acl::grants_index`] and the number of tokens after the last sweep.
+    swept_index: u64,
+    swept_len: usize,
+}
+
+#[derive(Debug, Clone)]
+struct CachedToken {
+    /// The [`Acl::grants_index`] at which the token is known to have these rules.
     index: u64,
-    tokens: HashMap<Box<str>, SharedResolvedToken>,
+    /// A digest of the token's [`TokenRules`]. Each login changes the index, so the rules are parsed again only if they differ.
+    digest: [u8; 32],
+    token: SharedResolvedToken,
 }
 
 impl Resolver {
@@ -51,30 +66,28 @@ impl Resolver {
     ) -> Result<SharedResolvedToken, Denied> {
         let secret = or_anonymous(secret);
         let index = acl.grants_index();
-        {
-            let cache = self.cache.read();
-            if cache.index == index
-                && let Some(token) = cache.tokens.get(secret)
-            {
-                return if token.is_expired(unix_ms) {
-                    Err(not_found(acl))
-                } else {
-                    Ok(token.clone())
-                };
-            }
+        let mut cached = self.cache.read().tokens.get(secret).cloned();
+        if let Some(current) = cached.take_if(|cached| cached.index == index) {
+            return if current.token.is_expired(unix_ms) {
+                Err(not_found(acl))
+            } else {
+                Ok(current.token)
+            };
         }
 
         let token_rules = self.token_rules(acl, secret, unix_ms)?;
-        let token = Arc::new(self.compile(&token_rules)?);
-        let mut cache = self.cache.write();
-        // Do not clear the cache for an older index: the caller's tables may be older than the cache.
-        if cache.index < index || cache.tokens.len() >= CACHED_TOKENS_MAX {
-            cache.tokens.clear();
-            cache.index = index.max(cache.index);
-        }
-        if cache.index == index {
-            cache.tokens.insert(secret.into(), token.clone());
-        }
+        let digest = digest_of(&token_rules);
+        let token = match cached {
+            Some(cached) if cached.digest == digest => cached.token,
+            _ => Arc::new(self.compile(&token_rules)?),
+        };
+
+        let current = CachedToken {
+            index,
+            digest,
+            token: token.clone(),
+        };
+        self.cache.write().insert(secret, current);
         Ok(token)
     }
 
@@ -98,6 +111,26 @@ impl Resolver {
     }
 }
 
+impl TokenCache {
+    fn insert(&mut self, secret: &str, token: CachedToken) {
+        if self.tokens.len() >= CACHED_TOKENS_MAX {
+            *self = Self::default();
+        }
+        if self.tokens.len() >= self.swept_len + SWEEP_INTERVAL {
+            let used_since = std::mem::replace(&mut self.swept_index, token.index);
+            self.tokens.retain(|_, cached| cached.index >= used_since);
+            self.swept_len = self.tokens.len();
+        }
+        self.tokens.insert(secret.into(), token);
+    }
+}
+
+fn digest_of(token_rules: &TokenRules) -> [u8; 32] {
+    let mut bytes = Vec::new();
+    agent_state::encoding::append(token_rules, &mut bytes);
+    sha256(&bytes)
+}
+
 fn or_anonymous(secret: &str) -> &str {
     match secret {
         "" => ANONYMOUS_SECRET,
@@ -113,4 +146,94 @@ fn not_found(acl: &Acl) -> Denied {
         "ACL not found"
     };
     Denied(text.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use uuid::Uuid;
+
+    use super::*;
+    use crate::{Access, Resource};
+    use agent_state::{
+        AclCommand, AclGrants, AclPolicy, AclToken, Command, Outcome, Stamped, Store,
+    };
+
+    const POLICY: Uuid = Uuid::from_u128(10);
+
+    fn apply(store: &mut Store, step: AclCommand) {
+        let command = Command::Acl(step);
+        let outcome = store.apply(
+            store.last_index() + 1,
+            &Stamped {
+                unix_ms: 0,
+                command,
+            },
+        );
+        assert_eq!(outcome, Outcome::Done);
+    }
+
+    fn store_with_policy() -> Store {
+        let mut store = Store::default();
+        let policy = Box::new(AclPolicy {
+            id: POLICY,
+            name: "operator".into(),
+            rules: r#"operator = "read""#.into(),
+            ..AclPolicy::default()
+        });
+        apply(&mut store, AclCommand::SetPolicy { policy, cas: 0 });
+        store
+    }
+
+    /// Adds a token whose secret is its number.
+    fn add_token(store: &mut Store, number: u128) {
+        let token = AclToken {
+            accessor: Uuid::from_u128(number),
+            secret: number.to_string(),
+            grants: AclGrants {
+                policies: vec![POLICY],
+                ..AclGrants::default()
+            },
+            ..AclToken::default()
+        };
+        apply(store, AclCommand::set_token(Box::new(token), 0));
+    }
+
+    #[test]
+    fn token_is_compiled_again_only_if_its_own_rules_change() {
+        let resolver = Resolver::new(DefaultPolicy::Deny, false, "dc1");
+        let resolve = |store: &Store| resolver.resolve(store.acl(), "20", 0);
+        let mut store = store_with_policy();
+        add_token(&mut store, 20);
+        let first = resolve(&store).unwrap();
+        assert!(first.may(Resource::Operator, "", Access::Read));
+
+        add_token(&mut store, 21);
+        assert!(Arc::ptr_eq(&first, &resolve(&store).unwrap()));
+
+        apply(&mut store, AclCommand::DeletePolicy(POLICY));
+        assert!(
+            !resolve(&store)
+                .unwrap()
+                .may(Resource::Operator, "", Access::Read)
+        );
+
+        apply(
+            &mut store,
+            AclCommand::DeleteTokens(vec![Uuid::from_u128(20)]),
+        );
+        assert!(resolve(&store).is_err());
+    }
+
+    #[test]
+    fn tokens_that_are_used_once_do_not_accumulate() {
+        let resolver = Resolver::new(DefaultPolicy::Deny, false, "dc1");
+        let mut store = store_with_policy();
+        for number in (20..).take(4 * SWEEP_INTERVAL) {
+            add_token(&mut store, number);
+            resolver
+                .resolve(store.acl(), &number.to_string(), 0)
+                .unwrap();
+        }
+        assert!(resolver.cache.read().tokens.len() <= 2 * SWEEP_INTERVAL);
+    }
 }
