@@ -7,7 +7,7 @@ use std::sync::{Arc, LazyLock};
 use uuid::Uuid;
 
 use super::{Access, DefaultPolicy, Denied, ResolvedToken, Resource, SharedResolvedToken};
-use agent_state::{Answer, KeyFilter, KvPageQuery, KvReader, Outcome, Query, Store};
+use agent_state::{Answer, KeyFilter, KvReader, Outcome, Query, Store};
 
 /// The permissions of a caller. There is deliberately no default, so that code must choose a variant explicitly.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -115,10 +115,10 @@ impl Permissions {
         if sees_all { &[] } else { token.digest() }
     }
 
-    /// The caller as the reader of a page of keys.
-    pub fn kv_reader(&self, query: &KvPageQuery) -> KvReader<'_> {
+    /// The caller as the reader of the keys with a prefix.
+    pub fn kv_reader(&self, prefix: &str) -> KvReader<'_> {
         let hides_keys =
-            |token: &&ResolvedToken| !token.may_below(Resource::Key, &query.prefix, Access::Read);
+            |token: &&ResolvedToken| !token.may_below(Resource::Key, prefix, Access::Read);
         KvReader {
             accessor: self.accessor(),
             filter: self
@@ -128,12 +128,14 @@ impl Permissions {
         }
     }
 
-    /// As [`Store::rows_up_to`], for this caller. The permissions decide whether a cursor gets changes or a whole page.
+    /// As [`Store::rows_up_to`], for this caller. The permissions decide which keys are visited, and whether a cursor gets changes
+    /// or a whole page.
     pub fn rows_up_to(&self, store: &Store, query: &Query, enough: usize) -> usize {
-        if let Query::KvPage(query) = query {
-            return store.kv_page_rows(query, self.kv_reader(query), enough);
+        if let Some(prefix) = query.key_prefix() {
+            return store.readable_rows_up_to(query, self.kv_reader(prefix), enough);
         }
-        store.rows_up_to(query, enough)
+        let broader = self.rules().and_then(|token| token.broader_query(query));
+        store.rows_up_to(broader.as_ref().unwrap_or(query), enough)
     }
 
     /// Whether another caller has the same permissions.
@@ -167,8 +169,18 @@ impl Permissions {
         };
         // Filter before paginating; otherwise the page boundary could reveal a hidden key.
         if let Query::KvPage(page_query) = query {
-            let (page, is_partial) = store.kv_page(page_query, self.kv_reader(page_query));
+            let (page, is_partial) = store.kv_page(page_query, self.kv_reader(&page_query.prefix));
             return (Answer::KvPage(Box::new(page)), is_partial);
+        }
+        if let Some(prefix) = query.key_prefix()
+            && let Some(filter) = self.kv_reader(prefix).filter
+        {
+            let answer = if let Query::KvKeys { separator, .. } = query {
+                Answer::Keys(store.readable_keys(prefix, separator, filter))
+            } else {
+                Answer::KvList(store.readable_entries(prefix, filter))
+            };
+            return (answer, store.has_hidden_keys(prefix, filter));
         }
         if let Query::Txn(ops) = query {
             let denied = token.check_txn(store, ops);

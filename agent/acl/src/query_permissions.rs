@@ -81,6 +81,7 @@ impl ResolvedToken {
             | Query::ChecksWithMeta { .. }
             | Query::PreparedQueries
             | Query::PreparedQuery { .. }
+            | Query::ListedPreparedQuery { .. }
             | Query::PreparedSearch(_)
             | Query::Coordinates
             | Query::NodeCoordinate { .. }
@@ -90,6 +91,7 @@ impl ResolvedToken {
             )
             | Query::NodeInfos { .. }
             | Query::NodeInventory { .. }
+            | Query::CatalogSummary(_)
             | Query::CaRoots => Ok(()),
         };
         checked.map(|()| true)
@@ -129,13 +131,27 @@ impl ResolvedToken {
 
     /// A query to run instead of `query`, if the answer to `query` would lack the data that is needed to filter it.
     pub(super) fn broader_query(&self, query: &Query) -> Option<Query> {
-        // Keys truncated at the separator cannot be checked against the rules, so list the full keys.
-        let Query::KvKeys { prefix, .. } = query else {
-            return None;
-        };
-        (!self.may_below(Resource::Key, prefix, Read)).then(|| Query::KvList {
-            prefix: prefix.clone(),
-        })
+        let is_summary = matches!(query, Query::CatalogSummary(_));
+        (is_summary && !self.sees_catalog()).then_some(Query::NodeInfos { node: None })
+    }
+
+    /// Whether the token may read every row of a list that can be long, so that the rows need no check.
+    fn sees_all_rows(&self, query: &Query) -> bool {
+        if query.is_of_catalog()
+            || matches!(query, Query::NodeInfos { .. } | Query::CatalogSummary(_))
+        {
+            self.sees_catalog()
+        } else if matches!(query, Query::Coordinates) {
+            self.may_all(Resource::Node, Read)
+        } else if matches!(query, Query::Sessions) {
+            self.may_all(Resource::Session, Read)
+        } else if matches!(query, Query::PreparedQueries) {
+            self.may_all(Resource::Query, Read) && self.may(Resource::Acl, "", Write)
+        } else {
+            query
+                .key_prefix()
+                .is_some_and(|prefix| self.may_below(Resource::Key, prefix, Read))
+        }
     }
 
     /// Whether the token can read every node and service, so that catalog and health answers need no filter.
@@ -155,17 +171,23 @@ impl ResolvedToken {
 
     /// Removes from the answer to `query` what the token may not read. Returns whether anything was removed.
     pub fn filter(&self, query: &Query, answer: &mut Answer) -> bool {
+        if self.sees_all_rows(query) {
+            return false;
+        }
         match answer {
+            // Not normally reached, because `Permissions::answer` builds these answers from readable rows only.
             Answer::KvList(entries) => {
-                let left = keep(entries, |entry| self.may(Resource::Key, entry.key(), Read));
-                if let Query::KvKeys { prefix, separator } = query {
-                    let keys = entries.iter().map(|entry| entry.key());
-                    *answer = Answer::Keys(cut(keys, prefix, separator));
-                }
-                left
+                keep(entries, |entry| self.may(Resource::Key, entry.key(), Read))
             }
-            // Not normally reached, because `Permissions::answer` builds pages from readable keys only. To be safe, return an
-            // empty page.
+            Answer::Keys(keys) if query.key_prefix().is_some() => keep(keys, |_| false),
+            Answer::CatalogUsage(usage) => {
+                **usage = agent_state::CatalogUsage::default();
+                true
+            }
+            Answer::CatalogOverview(overview) => {
+                **overview = agent_state::CatalogOverview::default();
+                true
+            }
             Answer::KvPage(page) => {
                 **page = agent_state::KvPage::default();
                 true
@@ -193,7 +215,13 @@ impl ResolvedToken {
             Answer::NodeInfos(found) if matches!(query, Query::NodeInventory { .. }) => {
                 self.filter_inventory(found)
             }
-            Answer::NodeInfos(found) => self.filter_nodes(found),
+            Answer::NodeInfos(found) => {
+                let left = self.filter_nodes(found);
+                if let Query::CatalogSummary(summary) = query {
+                    *answer = summary.of(found);
+                }
+                left
+            }
             Answer::Checks(checks) => keep(checks, |check| self.sees_check(check)),
             Answer::ServiceHealth(rows) => {
                 if self.admit_query(query) != Ok(true) {
@@ -434,22 +462,4 @@ fn keep_one<T>(row: &mut Option<T>, seen: impl Fn(&T) -> bool) -> bool {
     let there = row.is_some();
     row.take_if(|row| !seen(row));
     there && row.is_none()
-}
-
-/// Cuts sorted keys after the first separator that follows the prefix, and removes duplicates.
-fn cut<'a>(keys: impl Iterator<Item = &'a str>, prefix: &str, separator: &str) -> Vec<Arc<str>> {
-    let mut all: Vec<Arc<str>> = Vec::new();
-    for key in keys {
-        let behind = key.get(prefix.len()..).unwrap_or_default();
-        let shown = match separator {
-            "" => key,
-            _ => behind
-                .find(separator)
-                .map_or(key, |at| &key[..prefix.len() + at + separator.len()]),
-        };
-        if all.last().is_none_or(|last| **last != *shown) {
-            all.push(shown.into());
-        }
-    }
-    all
 }

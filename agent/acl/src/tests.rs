@@ -246,12 +246,20 @@ fn denials_name_the_token_and_the_missing_permission() {
 
 /// Returns the filtered answer to a query, and whether the filter removed anything.
 fn seen(rules: &str, query: &Query) -> (Answer, bool) {
-    let store = store();
-    let holder = holder(rules);
-    let other = holder.broader_query(query);
-    let mut answer = store.query(other.as_ref().unwrap_or(query));
-    let left_out = holder.filter(query, &mut answer);
-    (answer, left_out)
+    crate::Permissions::Token(holder(rules).into()).answer(&store(), query)
+}
+
+#[test]
+fn catalog_usage_counts_only_rows_that_the_token_may_read() {
+    let query = Query::CatalogSummary(agent_state::CatalogSummary::Usage);
+    let web = "service \"web\" { policy = \"read\" } node \"n1\" { policy = \"read\" }";
+    let (Answer::CatalogUsage(usage), true) = seen(web, &query) else {
+        panic!()
+    };
+    assert_eq!((usage.nodes, usage.services, usage.instances), (1, 1, 1));
+
+    let all = "service_prefix \"\" { policy = \"read\" } node_prefix \"\" { policy = \"read\" }";
+    assert_eq!(seen(all, &query), (store().query(&query), false));
 }
 
 #[test]

@@ -17,11 +17,11 @@ use crate::entries::intentions::{Decision, End};
 use crate::topology::TopologyRequest;
 use crate::{
     AclBindingRule, AclMethod, AclPolicy, AclQuery, AclRole, AclToken, Autopilot, CaConfig,
-    CaRoots, Check, ConfigEntry, Edit, GatewayBackend, GraphQuery, HistoryEntry, KvEntry, KvPage,
-    KvPageQuery, Node, NodeCoordinate, NodeInfo, PreparedQuery, PreparedSearch, Query,
-    RevisionQuery, Scope, SearchOrigin, ServiceGroup, ServiceHealth, ServiceNode, ServiceTopology,
-    ServicesOfNode, Session, Store, TokenFilter, TxnError, TxnOp, TxnResult, UndoPlan, UndoTarget,
-    VirtualIp,
+    CaRoots, CatalogOverview, CatalogSummary, CatalogUsage, Check, ConfigEntry, Edit,
+    GatewayBackend, GraphQuery, HistoryEntry, KvEntry, KvPage, KvPageQuery, Node, NodeCoordinate,
+    NodeInfo, PreparedQuery, PreparedSearch, Query, RevisionQuery, Scope, SearchOrigin,
+    ServiceGroup, ServiceHealth, ServiceNode, ServiceTopology, ServicesOfNode, Session, Store,
+    TokenFilter, TxnError, TxnOp, TxnResult, UndoPlan, UndoTarget, VirtualIp,
 };
 
 mod results;
@@ -98,6 +98,10 @@ queries! {
     node_infos(node: Option<String>) -> Vec<NodeInfo> = Query::NodeInfos { node };
     /// A node with its services and checks, for the anti-entropy sync of its agent.
     node_inventory(node: String) -> Vec<NodeInfo> = Query::NodeInventory { node };
+    /// The numbers of nodes, services and instances.
+    catalog_usage() -> Box<CatalogUsage> = Query::CatalogSummary(CatalogSummary::Usage);
+    /// The numbers of nodes, instances and checks in each status.
+    catalog_overview() -> Box<CatalogOverview> = Query::CatalogSummary(CatalogSummary::Overview);
     /// The nodes and services with an address.
     address_owners(address: String) -> AddressOwners = Query::AddressOwners { address };
     /// The network coordinates of all nodes.
@@ -142,6 +146,8 @@ queries! {
 
     /// All prepared queries.
     prepared_queries() -> Vec<Arc<PreparedQuery>> = Query::PreparedQueries;
+    /// A list of the prepared queries that the token may list, which includes the one with this ID if it is among them.
+    listed_prepared_query(id: Uuid) -> Vec<Arc<PreparedQuery>> = Query::ListedPreparedQuery { id };
     /// The prepared query that matches an ID or a name. A template is not rendered.
     prepared_query(id_or_name: String) -> Option<Arc<PreparedQuery>> = Query::PreparedQuery { id_or_name };
 

@@ -45,6 +45,7 @@ mod query;
 mod restore;
 mod revisions;
 mod rows;
+mod secondary_index;
 mod session;
 mod size;
 mod snapshot;
@@ -67,9 +68,9 @@ pub use autopilot::Autopilot;
 pub use ca::{CaCommand, CaConfig, CaRoot, CaRoots, HIDDEN};
 pub use canonical::{ACL_TABLE, CANONICAL_VERSION};
 pub use catalog::{
-    Check, CheckStatus, Mesh, Node, NodeInfo, PREFETCH_ROWS, Prefetch, RegisteredProxy,
-    SERF_HEALTH, SERVERS_SERVICE, Service, ServiceAddress, ServiceHealth, ServiceNode,
-    ServicesOfNode, SmallMap, Weights, prefetch,
+    CatalogOverview, CatalogSummary, CatalogUsage, Check, CheckStatus, Mesh, Node, NodeInfo,
+    PREFETCH_ROWS, Prefetch, RegisteredProxy, SERF_HEALTH, SERVERS_SERVICE, Service,
+    ServiceAddress, ServiceHealth, ServiceNode, ServicesOfNode, SmallMap, Weights, prefetch,
 };
 pub use clone::CloneOrigin;
 pub use command::{
@@ -746,7 +747,7 @@ impl Tables {
             Query::Noop | Query::PreparedSearch(_) | Query::KvPage(_) => Answer::Nothing,
             Query::KvGet { key } => Answer::Kv(kv.entries.get(key)),
             Query::KvList { prefix } => Answer::KvList(kv.entries.with_prefix(prefix).collect()),
-            Query::KvKeys { prefix, separator } => Answer::Keys(kv.keys(prefix, separator)),
+            Query::KvKeys { prefix, separator } => Answer::Keys(kv.keys(prefix, separator, None)),
             Query::Nodes { meta } => Answer::Nodes(catalog.nodes_with(meta)),
             Query::Node { node } => {
                 Answer::Node(catalog.node_row(node).map(|row| row.node.clone()))
@@ -758,6 +759,7 @@ impl Tables {
             Query::NodeServices { node } => Answer::NodeServices(catalog.services_on(node)),
             Query::NodeInventory { node } => Answer::NodeInfos(catalog.infos(Some(node))),
             Query::NodeInfos { node } => Answer::NodeInfos(catalog.infos(node.as_deref())),
+            Query::CatalogSummary(summary) => catalog.summary(*summary),
             Query::NodeChecks { node } => Answer::Checks(catalog.checks_on(node)),
             Query::ServiceChecks { service } => Answer::Checks(catalog.checks_of(service)),
             Query::StateChecks { state } => Answer::Checks(catalog.checks_in(state)),
@@ -788,6 +790,9 @@ impl Tables {
             Query::Txn(ops) => Answer::Txn(self.try_out(ops)),
             Query::PreparedQueries => {
                 Answer::PreparedQueries(self.prepared.rows.values().cloned().collect())
+            }
+            Query::ListedPreparedQuery { id } => {
+                Answer::PreparedQueries(self.prepared.rows.get(id).into_iter().cloned().collect())
             }
             Query::PreparedQuery { id_or_name } => {
                 Answer::PreparedQuery(self.prepared.find(id_or_name))

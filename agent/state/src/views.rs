@@ -384,8 +384,8 @@ const NULLABLE: [&str; 8] = [
     "Tags",
 ];
 
-/// Serializes a row to JSON, with `null` for empty lists and maps. Consul uses this form for rows that it does not normalise:
-/// prepared queries and the results of transactions. The form matters because Go clients compare these rows with the ones that
+/// Serializes a row to JSON, with `null` for empty lists and maps. Consul uses this form for rows that it does not normalise,
+/// such as the results of transactions. The form matters because Go clients compare these rows with the ones that
 /// they wrote.
 pub fn with_nulls(row: impl Serialize) -> Value {
     let mut shown = serde_json::to_value(row).expect("every row has a JSON form");

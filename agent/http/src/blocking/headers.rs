@@ -177,6 +177,7 @@ pub(super) fn has_effective(query: &Query) -> bool {
         || matches!(
             query,
             Query::NodeInfos { .. }
+                | Query::CatalogSummary(_)
                 | Query::Graph(
                     GraphQuery::Topology(_)
                         | GraphQuery::Gateway { .. }
@@ -189,6 +190,7 @@ pub(super) fn has_effective(query: &Query) -> bool {
                 | Query::ExportedServices
                 | Query::PreparedQuery { .. }
                 | Query::PreparedQueries
+                | Query::ListedPreparedQuery { .. }
         )
 }
 

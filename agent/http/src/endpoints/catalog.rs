@@ -176,7 +176,7 @@ async fn node(context: &Context, request: &Request) -> Result<Response, Error> {
     services_of(context, request, |filter, found| {
         let shows = |service: &NodeService<'_>| filter.matches(service);
         let found = found.map(|found| NodeWithServiceMap::of(found, shows));
-        context.json(&request.params, &found)
+        context.compact_json(&request.params, &found)
     })
     .await
 }
@@ -185,7 +185,7 @@ async fn node(context: &Context, request: &Request) -> Result<Response, Error> {
 async fn node_services(context: &Context, request: &Request) -> Result<Response, Error> {
     services_of(context, request, |filter, found| {
         let shows = |service: &NodeService<'_>| filter.matches(service);
-        context.json(&request.params, &NodeWithServices::of(found, shows))
+        context.compact_json(&request.params, &NodeWithServices::of(found, shows))
     })
     .await
 }

@@ -194,7 +194,7 @@ async fn services(context: &Context, request: &Request) -> Result<Response, Erro
         })
         .filter(|(_, service)| filter.matches(service))
         .collect();
-    let response = context.json(params, &shown);
+    let response = context.compact_json(params, &shown);
     Ok(mark_filtered(context, response, services.is_partial))
 }
 
@@ -302,7 +302,7 @@ async fn checks(context: &Context, request: &Request) -> Result<Response, Error>
         .map(|row| (&row.check_id, agent_state::views::CheckView::of(row)))
         .filter(|(_, check)| filter.matches(check))
         .collect();
-    let response = context.json(params, &shown);
+    let response = context.compact_json(params, &shown);
     Ok(mark_filtered(context, response, checks.is_partial))
 }
 

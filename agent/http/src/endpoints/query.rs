@@ -1,11 +1,12 @@
 //! `/v1/query`: prepared queries.
 
+mod view;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hyper::StatusCode;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use uuid::Uuid;
 
 use crate::Context;
@@ -22,12 +23,13 @@ use agent_acl::{Access, HIDDEN_SECRET, Resource};
 use agent_node as node;
 use agent_node::prepared::{self, Authority};
 use agent_rpc::Reply;
-use agent_state::views::{HealthView, with_nulls};
+use agent_state::views::HealthView;
 use agent_state::{
     Command, Outcome, PreparedQuery, PreparedQueryCommand, Query, QueryDns, QueryFailover,
     QueryService, QueryTemplate, Refusal, ServiceHealth, queries,
 };
 use agent_types::name::check_trimmed;
+use view::QueryView;
 
 pub(crate) const ENDPOINTS: &[Endpoint] = &[
     endpoint!(GET, "/v1/query", CheckedByServer, all).blocks(),
@@ -45,8 +47,8 @@ const EXPLAIN: &str = "/explain";
 /// All prepared queries.
 async fn all(context: &Context, request: &Request) -> Result<Response, Error> {
     let (all, headers) = read(context, &request.params, &queries::prepared_queries()).await?;
-    let shown: Vec<_> = all.iter().map(|query| with_nulls(&**query)).collect();
-    Ok(headers.add_to(context.json(&request.params, &shown)))
+    let shown: Vec<_> = all.iter().map(|query| QueryView::of(query)).collect();
+    Ok(headers.add_to(context.compact_json(&request.params, &shown)))
 }
 
 /// Creates a prepared query.
@@ -106,7 +108,7 @@ async fn get(context: &Context, request: &Request) -> Result<Response, Error> {
         (Some(found), headers) => (found, headers),
         (None, headers) => (unlisted(context, request, id).await?, headers.unfiltered()),
     };
-    Ok(headers.add_to(context.json(&request.params, &[with_nulls(&*found)])))
+    Ok(headers.add_to(context.json(&request.params, &[QueryView::of(&found)])))
 }
 
 async fn update(context: &Context, request: &Request) -> Result<Response, Error> {
@@ -155,8 +157,13 @@ async fn listed(
     request: &Request,
     id: Uuid,
 ) -> Result<(Option<Arc<PreparedQuery>>, Headers), Error> {
-    let (all, headers) = read(context, &request.params, &queries::prepared_queries()).await?;
-    let found = all.into_iter().find(|query| query.id == id);
+    let (listed, headers) = read(
+        context,
+        &request.params,
+        &queries::listed_prepared_query(id),
+    )
+    .await?;
+    let found = listed.into_iter().find(|query| query.id == id);
     Ok((found, headers))
 }
 
@@ -219,8 +226,8 @@ struct Executed<'a> {
 /// The response of `/explain`.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct Explained {
-    query: Value,
+struct Explained<'a> {
+    query: QueryView<'a>,
     #[serde(flatten)]
     meta: BodyMeta,
 }
@@ -269,7 +276,7 @@ async fn execute(context: &Context, request: &Request, name: &str) -> Result<Res
         failovers: executed.failovers,
         meta,
     };
-    Ok(headers.add_to(context.json(params, &executed)))
+    Ok(headers.add_to(context.compact_json(params, &executed)))
 }
 
 /// Performs the reads of a prepared query according to the request's parameters.
@@ -347,11 +354,16 @@ async fn explain(context: &Context, request: &Request, name: &str) -> Result<Res
     let query = prepared::definition(&mut reader, Authority::Caller, name).await?;
     let (query, (headers, meta)) = query.zip(reader.last).ok_or_else(not_found)?;
     // The list is ACL-filtered, so it shows whether the token may read this query.
-    let listed = read_now(context, &request.params, queries::prepared_queries()).await?;
+    let listed = read_now(
+        context,
+        &request.params,
+        queries::listed_prepared_query(query.id),
+    )
+    .await?;
     if listed.iter().all(|visible| visible.id != query.id) {
         return Err(denied());
     }
-    let query = with_nulls(query);
+    let query = QueryView::of(&query);
     let explained = Explained { query, meta };
     Ok(headers.add_to(context.json(&request.params, &explained)))
 }

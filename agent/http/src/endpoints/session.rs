@@ -139,7 +139,7 @@ async fn list_of(
     query: TypedQuery<Vec<Arc<Session>>>,
 ) -> Result<Response, Error> {
     let (sessions, headers) = read(context, &request.params, &query).await?;
-    Ok(headers.add_to(context.json(&request.params, &sessions)))
+    Ok(headers.add_to(context.compact_json(&request.params, &sessions)))
 }
 
 #[derive(Deserialize, Default)]

@@ -17,7 +17,7 @@ use crate::result_filter::ResultFilter;
 use agent_acl::{Access, Resource};
 use agent_state::filter::schema;
 use agent_state::views::NodeInfoView;
-use agent_state::{CheckStatus, NodeInfo, queries};
+use agent_state::{CatalogOverview, NodeInfo, queries};
 
 pub(crate) mod cluster;
 mod instances;
@@ -124,13 +124,13 @@ fn view<'a>(info: &'a NodeInfo, versions: &Versions) -> NodeInfoView<'a> {
 /// Counts nodes, instances and checks by status.
 async fn overview(context: &Context, request: &Request) -> Result<Response, Error> {
     let params = &request.params;
-    let query = queries::node_infos(None);
+    let query = queries::catalog_overview();
     render::list(
         context,
         params,
         &query,
         Some(Shape::Overview),
-        async |infos| Ok(context.json(params, &Overview::of(&infos))),
+        async |counts| Ok(context.compact_json(params, &Overview::of(&counts))),
     )
     .await
 }
@@ -140,12 +140,12 @@ async fn overview(context: &Context, request: &Request) -> Result<Response, Erro
 #[serde(rename_all = "PascalCase")]
 struct Overview<'a> {
     /// A single entry for all nodes; null if there are none.
-    nodes: Option<[Health<'a>; 1]>,
+    nodes: Option<Vec<Health<'a>>>,
     services: Option<Vec<Health<'a>>>,
     checks: Option<Vec<Health<'a>>>,
 }
 
-#[derive(Default, Serialize)]
+#[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Health<'a> {
     #[serde(skip_serializing_if = "str::is_empty")]
@@ -157,53 +157,28 @@ struct Health<'a> {
 }
 
 impl<'a> Overview<'a> {
-    fn of(infos: &'a [NodeInfo]) -> Self {
-        let mut nodes = Health::default();
-        let mut services = BTreeMap::new();
-        let mut checks = BTreeMap::new();
-        for info in infos {
-            // Index the checks by service, because a node may have thousands of services.
-            let mut by_service: BTreeMap<&str, CheckStatus> = BTreeMap::new();
-            for check in &info.checks {
-                let worst = by_service.entry(&check.service_id).or_insert(check.status);
-                *worst = check.status.max(*worst);
-            }
-            let worst = |id: &str| by_service.get(id).copied();
-            nodes.add(worst("").unwrap_or(CheckStatus::Passing));
-            for service in &info.services {
-                let status = worst(&service.id).unwrap_or(CheckStatus::Passing);
-                Health::named(&mut services, &service.service).add(status);
-            }
-            for check in &info.checks {
-                Health::named(&mut checks, &check.name).add(check.status);
-            }
-        }
-        let list = |all: BTreeMap<&'a str, Health<'a>>| {
-            (!all.is_empty()).then(|| all.into_values().collect())
+    fn of(counts: &'a CatalogOverview) -> Self {
+        let list = |rows: &'a [(String, [usize; 3])]| {
+            let views = rows.iter().map(|(name, counts)| Health::of(name, *counts));
+            (!rows.is_empty()).then(|| views.collect())
         };
+        let nodes = Health::of("", counts.nodes);
         Self {
-            nodes: (nodes.total > 0).then_some([nodes]),
-            services: list(services),
-            checks: list(checks),
+            nodes: (nodes.total > 0).then(|| vec![nodes]),
+            services: list(&counts.services),
+            checks: list(&counts.checks),
         }
     }
 }
 
 impl<'a> Health<'a> {
-    fn named<'s>(all: &'s mut BTreeMap<&'a str, Self>, name: &'a str) -> &'s mut Self {
-        let new = || Self {
+    fn of(name: &'a str, [passing, warning, critical]: [usize; 3]) -> Self {
+        Self {
             name,
-            ..Self::default()
-        };
-        all.entry(name).or_insert_with(new)
-    }
-
-    fn add(&mut self, status: CheckStatus) {
-        self.total += 1;
-        match status {
-            CheckStatus::Passing => self.passing += 1,
-            CheckStatus::Warning => self.warning += 1,
-            CheckStatus::Critical => self.critical += 1,
+            total: passing + warning + critical,
+            passing,
+            warning,
+            critical,
         }
     }
 }

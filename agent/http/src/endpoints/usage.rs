@@ -1,6 +1,6 @@
 //! `/v1/operator/usage`: counts of nodes and services.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::Serialize;
@@ -14,7 +14,7 @@ use crate::request::Request;
 use crate::response::{Response, Value};
 use agent_acl::{Access, Resource};
 use agent_node::Reply;
-use agent_state::{NodeInfo, Service, queries};
+use agent_state::{CatalogUsage, queries};
 
 pub(crate) const ENDPOINTS: &[Endpoint] = &[
     endpoint!(
@@ -32,32 +32,20 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
         .limit(Limit::Exempt),
 ];
 
-/// The service kinds that are counted separately, with Consul's names.
-const KINDS: [&str; 5] = [
-    "api-gateway",
-    "connect-proxy",
-    "ingress-gateway",
-    "mesh-gateway",
-    "terminating-gateway",
-];
-
-/// The service of the servers themselves, which is not billable.
-const CONSUL: &str = "consul";
-
-#[derive(Debug, Default, PartialEq, Serialize)]
+#[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct Counts<'a> {
+struct Counts {
     nodes: usize,
     services: usize,
     service_instances: usize,
-    connect_service_instances: BTreeMap<&'a str, usize>,
+    connect_service_instances: BTreeMap<&'static str, usize>,
     billable_service_instances: usize,
 }
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Usage<'a> {
-    usage: BTreeMap<&'a str, Counts<'a>>,
+    usage: BTreeMap<&'a str, Counts>,
     #[serde(flatten)]
     meta: BodyMeta,
 }
@@ -83,11 +71,11 @@ async fn top(context: &Context, request: &Request) -> Result<Response, Error> {
 /// Counts nodes and services, with `?global` those of every datacenter that answers.
 async fn usage(context: &Context, request: &Request) -> Result<Response, Error> {
     let params = &request.params;
-    let query = queries::node_infos(None);
+    let query = queries::catalog_usage();
     let read = Read::new(context, params, query.query())?;
     let found = read.find(context, query.query()).await?;
     let headers = read.headers(context, &found, found.index(query.query()));
-    let mut reply: Reply<Vec<NodeInfo>> = found.reply(query.query()).await.typed()?;
+    let mut reply: Reply<Box<CatalogUsage>> = found.reply(query.query()).await.typed()?;
     let headers = headers.filtered(context, reply.filtered);
     reply.last_contact = Duration::ZERO;
     let meta = BodyMeta::of(context, &reply, "leader");
@@ -102,11 +90,11 @@ async fn usage(context: &Context, request: &Request) -> Result<Response, Error> 
         for datacenter in context.node().datacenters().await? {
             if datacenter.name != context.datacenter() {
                 let remote = context.for_datacenter(&datacenter.name);
-                let nodes = async {
+                let usage = async {
                     remote.authorize_remotely(RemoteCheck::OperatorRead).await?;
                     reply_now(&remote, params, query.clone()).await
                 };
-                match nodes.await {
+                match usage.await {
                     Ok((reply, _)) => all.push((datacenter.name, reply.answer, reply.filtered)),
                     Err(error) => missing.push(format!(
                         "{} is not counted: {}",
@@ -125,7 +113,7 @@ async fn usage(context: &Context, request: &Request) -> Result<Response, Error> 
 
     let usage = all
         .iter()
-        .map(|(name, nodes, _)| (name.as_str(), count(nodes)))
+        .map(|(name, usage, _)| (name.as_str(), Counts::of(usage)))
         .collect();
     let shown = Usage { usage, meta };
     let mut response = headers.add_to(context.json(params, &shown));
@@ -135,32 +123,14 @@ async fn usage(context: &Context, request: &Request) -> Result<Response, Error> 
     Ok(response)
 }
 
-fn count(nodes: &[NodeInfo]) -> Counts<'_> {
-    let is_native = |service: &Service| service.mesh.as_ref().is_some_and(|mesh| mesh.native);
-    let mut counts = Counts {
-        nodes: nodes.len(),
-        service_instances: nodes.iter().map(|node| node.services.len()).sum(),
-        connect_service_instances: KINDS.into_iter().map(|kind| (kind, 0)).collect(),
-        ..Counts::default()
-    };
-    counts.connect_service_instances.insert("connect-native", 0);
-
-    let mut names = BTreeSet::new();
-    for service in nodes.iter().flat_map(|node| &node.services) {
-        names.insert(&service.service);
-        let kind = service.kind.as_str();
-        if let Some(count) = counts.connect_service_instances.get_mut(kind) {
-            *count += 1;
-        }
-        if is_native(service)
-            && let Some(count) = counts.connect_service_instances.get_mut("connect-native")
-        {
-            *count += 1;
-        }
-        if kind.is_empty() && service.service != CONSUL {
-            counts.billable_service_instances += 1;
+impl Counts {
+    fn of(usage: &CatalogUsage) -> Self {
+        Self {
+            nodes: usage.nodes,
+            services: usage.services,
+            service_instances: usage.instances,
+            connect_service_instances: usage.mesh_instances(),
+            billable_service_instances: usage.billable_instances(),
         }
     }
-    counts.services = names.len();
-    counts
 }

@@ -176,12 +176,9 @@ impl Membership {
 
     /// Describes the local datacenter, using its servers' LAN coordinates. Used by servers that have no WAN pool.
     pub(crate) fn single_datacenter(&self, store: &Store) -> Datacenter {
-        let coordinates = store.read(&queries::coordinates());
         let coordinate_of = |name: &str| {
-            let row = coordinates
-                .iter()
-                .find(|row| row.node.eq_ignore_ascii_case(name));
-            row.map(|row| row.place).unwrap_or_default()
+            let rows = store.read(&queries::node_coordinate(name.to_owned()));
+            rows.first().map(|row| row.place).unwrap_or_default()
         };
         let members = self.servers();
         let servers = members

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use agent_state::queries::AddressOwners;
 use agent_state::{NodeCoordinate, SearchOrigin, ServiceHealth};
-use agent_types::coordinate::RttOrder;
 
 /// Resolves the `Near` value of a query, given this agent's node name and the client's address.
 pub fn origin(near: &str, agent: &str, client: Option<&str>) -> Option<SearchOrigin> {
@@ -32,12 +31,10 @@ pub(crate) fn ranking(
     let nodes = instances
         .iter()
         .map(|entry| Arc::<str>::from(entry.node.node.as_str()));
-    let (mut ranking, mut others): (Vec<_>, Vec<_>) =
+    let (mut ranking, mut others): (Vec<_>, Vec<Arc<str>>) =
         nodes.partition(|node| node.eq_ignore_ascii_case(from));
-    let places = coordinates
-        .iter()
-        .map(|row| (row.node.as_str(), &row.place));
-    if let Some(order) = RttOrder::new(from, places) {
+    if let Some(order) = NodeCoordinate::order(coordinates, from, others.iter().map(|node| &**node))
+    {
         others.retain(|node| order.knows(node));
         order.sort(&mut others, |node| node.as_ref());
         ranking.append(&mut others);

@@ -19,7 +19,7 @@ use super::stale::LastFound;
 use crate::bounded_cache::MemoryLimit;
 use crate::{Caller, Consistency, Error, Found, ReadOptions, Reply, Route, Router};
 use agent_rpc::Request;
-use agent_state::Query;
+use agent_state::{NodeInfo, Query};
 
 /// A shared blocking query may end early or late by up to its wait time divided by this number. Consul's jitter is similar.
 const TOLERANCE_FRACTION: u32 = 16;
@@ -111,9 +111,42 @@ impl Route<'_> {
         query: &Query,
         options: &ReadOptions,
     ) -> Result<Arc<Reply>, Error> {
+        let reply = match self.send_read(query, options).await {
+            Err(refusal @ Error::Refused(_)) => {
+                Box::pin(self.read_from_old_servers(query, options, refusal)).await
+            }
+            reply => reply,
+        };
+        reply.map(Arc::new)
+    }
+
+    /// Answers a query that servers of 0.7.0 do not know from a broader one. Returns `refusal` for any other query.
+    async fn read_from_old_servers(
+        &self,
+        query: &Query,
+        options: &ReadOptions,
+        refusal: Error,
+    ) -> Result<Reply, Error> {
+        match query {
+            Query::CatalogSummary(summary) => {
+                let reply = self
+                    .send_read(&Query::NodeInfos { node: None }, options)
+                    .await?;
+                Ok(reply
+                    .typed::<Vec<NodeInfo>>()?
+                    .map(|nodes| summary.of(&nodes)))
+            }
+            Query::ListedPreparedQuery { .. } => {
+                self.send_read(&Query::PreparedQueries, options).await
+            }
+            _ => Err(refusal),
+        }
+    }
+
+    async fn send_read(&self, query: &Query, options: &ReadOptions) -> Result<Reply, Error> {
         // The deadline applies to all attempts together.
         let until = Instant::now() + options.wait;
-        let reply = match &self.scope.remote_datacenter {
+        match &self.scope.remote_datacenter {
             Some(datacenter) => {
                 Box::pin(self.read_in_datacenter(datacenter, query, options, until)).await
             }
@@ -123,8 +156,7 @@ impl Route<'_> {
                     .retry_local_read(until + CALL_TIMEOUT, attempt)
                     .await
             }
-        };
-        reply.map(Arc::new)
+        }
     }
 
     /// Sends a read to the servers. Identical blocking queries share one request. `consistent` queries never do, because the

@@ -273,7 +273,7 @@ impl Server {
 
         let store = self.shared.load();
         let permissions = self.permissions(&store, caller)?;
-        Ok(!store.recognizes(since, query, permissions.kv_reader(query)))
+        Ok(!store.recognizes(since, query, permissions.kv_reader(&query.prefix)))
     }
 
     /// Answers a request that only the leader can answer.

@@ -117,8 +117,7 @@ impl Server {
             .len()
                 + self.membership.lan.refused_servers().len();
             gauges.push(("autopilot.servers_not_voting", not_voting as f64));
-            let running = store.agentless_proxies().filter(|proxy| proxy.is_running);
-            gauges.push(("state.agentless_proxies", running.count() as f64));
+            gauges.push(("state.agentless_proxies", store.agentless_proxies() as f64));
             if let Some(root) = store.ca_roots().iter().find(|root| root.active) {
                 gauges.extend(ca_gauges(root, self.env.clock.unix_ms()));
             }

@@ -9,10 +9,10 @@ use crate::entries::gateways::GatewayService;
 use crate::entries::intentions::Decision;
 use crate::{
     AclAnswer, AclBindingRule, AclMethod, AclNames, AclPolicy, AclRole, AclToken, Answer,
-    Autopilot, CaConfig, CaRoots, Check, ConfigEntry, Edit, GatewayBackend, GraphAnswer,
-    HistoryEntry, KvEntry, KvPage, Node, NodeCoordinate, NodeInfo, PreparedQuery, RevisionAnswer,
-    Service, ServiceHealth, ServiceNode, ServiceTopology, ServicesOfNode, Session, TxnError,
-    TxnResult, UndoPlan, VirtualIp,
+    Autopilot, CaConfig, CaRoots, CatalogOverview, CatalogUsage, Check, ConfigEntry, Edit,
+    GatewayBackend, GraphAnswer, HistoryEntry, KvEntry, KvPage, Node, NodeCoordinate, NodeInfo,
+    PreparedQuery, RevisionAnswer, Service, ServiceHealth, ServiceNode, ServiceTopology,
+    ServicesOfNode, Session, TxnError, TxnResult, UndoPlan, VirtualIp,
 };
 
 /// The result of a [`TypedQuery`](super::TypedQuery).
@@ -76,6 +76,8 @@ results! {
     Option<Arc<Node>>: Answer::Node(row) => row;
     Option<ServicesOfNode>: Answer::NodeServices(row) => row;
     Vec<NodeInfo>: Answer::NodeInfos(rows) => rows;
+    Box<CatalogUsage>: Answer::CatalogUsage(usage) => usage;
+    Box<CatalogOverview>: Answer::CatalogOverview(overview) => overview;
     AddressOwners: Answer::AddressOwners { nodes, services } => AddressOwners { nodes, services };
     Vec<Arc<NodeCoordinate>>: Answer::Coordinates(rows) => rows;
     ServiceTags: Answer::Services(names) => names;

@@ -7,6 +7,7 @@ use uuid::Uuid;
 
 mod rows;
 mod table;
+mod terms;
 
 pub use rows::{
     AclBindingRule, AclGrants, AclMethod, AclPolicy, AclRole, AclToken, NodeIdentity,
@@ -185,11 +186,9 @@ impl AclAnswer {
             return None;
         };
         // In a local answer, the rows are shared with the state and already have their names. Copy only rows that lack a name.
-        for token in tokens.iter_mut().filter(|token| token.name.is_empty()) {
-            let mut named = AclToken::clone(token);
-            named.restore_name(&names);
-            if !named.name.is_empty() {
-                *token = Arc::new(named);
+        for token in &mut tokens {
+            if token.name.is_empty() && names.contains_key(&token.name_key()) {
+                Arc::make_mut(token).restore_name(&names);
             }
         }
         Some((tokens, names))

@@ -6,7 +6,8 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use super::{Change, Indexes};
-use agent_types::coordinate::Coordinate;
+use crate::name::fold;
+use agent_types::coordinate::{Coordinate, RttOrder};
 
 /// The network coordinate of a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -15,6 +16,29 @@ pub struct NodeCoordinate {
     pub node: String,
     /// Its coordinate.
     pub place: Coordinate,
+}
+
+impl NodeCoordinate {
+    /// Orders `nodes` by their distance from the node `from`; `None` if that node has no coordinate. `all` is the answer to
+    /// [`Query::Coordinates`](super::Query::Coordinates), of which only these nodes are visited.
+    pub fn order<'a>(
+        all: &[Arc<Self>],
+        from: &'a str,
+        nodes: impl Iterator<Item = &'a str>,
+    ) -> Option<RttOrder> {
+        let find = |node: &str| {
+            let node = fold(node);
+            let at = all
+                .binary_search_by(|row| fold(&row.node).cmp(&node))
+                .ok()?;
+            Some((all[at].node.as_str(), &all[at].place))
+        };
+        let origin = find(from)?;
+
+        let mut nodes: Vec<_> = nodes.collect();
+        nodes.dedup();
+        RttOrder::new(from, nodes.into_iter().filter_map(find).chain([origin]))
+    }
 }
 
 /// The table of coordinates.

@@ -1,13 +1,13 @@
 //! Estimates the cost of a query or a command, so that the caller can move expensive ones off latency-sensitive threads.
 //! Estimating is cheap, unless it has to count keys.
 
-use super::acl::{AclAnswer, AclQuery};
-use super::catalog::CheckStatus;
+use super::acl::AclAnswer;
+use super::catalog::{CatalogSummary, CheckStatus};
 use super::command::{Command, Deregister, KvCommand, KvOp};
 use super::mesh_topology::{GraphAnswer, GraphQuery};
 use super::{
-    Answer, KvEntry, KvRead, KvReader, Query, RestoreCommand, Store, Tables, TxnOp, TxnResult,
-    VirtualIpCommand, WriteCommand,
+    Answer, KeyFilter, KvEntry, KvRead, KvReader, Query, RestoreCommand, Store, Tables, TxnOp,
+    TxnResult, VirtualIpCommand, WriteCommand,
 };
 
 /// Maximum number of rows of a small query. Evaluating them and encoding them as JSON takes less than a millisecond.
@@ -38,9 +38,14 @@ impl Store {
 
     /// As [`Store::rows`], but counting keys stops at `enough`.
     pub fn rows_up_to(&self, query: &Query, enough: usize) -> usize {
+        self.readable_rows_up_to(query, KvReader::default(), enough)
+    }
+
+    /// As [`Store::rows_up_to`], for a caller who may not read all keys.
+    pub fn readable_rows_up_to(&self, query: &Query, reader: KvReader<'_>, enough: usize) -> usize {
         match query {
-            Query::KvPage(query) => self.kv_page_rows(query, KvReader::default(), enough),
-            _ => self.tables.rows(query, enough),
+            Query::KvPage(query) => self.kv_page_rows(query, reader, enough),
+            _ => self.tables.rows(query, reader.filter, enough),
         }
     }
 
@@ -70,14 +75,15 @@ impl Store {
 
 impl Tables {
     /// The number of rows that a query visits. Counting keys stops at `enough`.
-    fn rows(&self, query: &Query, enough: usize) -> usize {
+    fn rows(&self, query: &Query, filter: Option<&dyn KeyFilter>, enough: usize) -> usize {
         let catalog = &self.catalog;
         let lookups = &self.catalog.lookups;
         let nodes = catalog.nodes.len();
         let instances = lookups.instances;
         match query {
-            Query::KvList { prefix } | Query::KvKeys { prefix, .. } => {
-                self.rows_below(prefix, enough)
+            Query::KvList { prefix } => self.kv.rows_of_entries(prefix, filter, enough),
+            Query::KvKeys { prefix, separator } => {
+                self.kv.rows_of_keys(prefix, separator, filter, enough)
             }
             Query::Txn(ops) => self.rows_of_txn(ops, enough),
             Query::Revisions(query) => {
@@ -87,7 +93,6 @@ impl Tables {
             Query::Services { meta } if meta.is_empty() => lookups.names_len() / NAMES_PER_ROW,
             Query::Services { .. }
             | Query::Instances { .. }
-            | Query::AddressOwners { .. }
             | Query::Graph(GraphQuery::Topology(_) | GraphQuery::Gateway { .. }) => {
                 nodes + instances
             }
@@ -101,13 +106,25 @@ impl Tables {
             | Query::NodeChecks { node }
             | Query::NodeInventory { node }
             | Query::NodeInfos { node: Some(node) } => catalog.rows_on(node),
+            Query::AddressOwners { address } => catalog.lookups.addresses.count(address, enough),
+            Query::CatalogSummary(CatalogSummary::Overview) => {
+                let failing =
+                    lookups.checks_len(None) - lookups.checks_len(Some(CheckStatus::Passing));
+                (lookups.names_len() + lookups.check_names.len()) / NAMES_PER_ROW + failing
+            }
             Query::NodeInfos { node: None } => nodes + instances + lookups.checks_len(None),
-            Query::StateChecks { state } => match CheckStatus::parse(state) {
-                Some(CheckStatus::Passing) | None => nodes + lookups.checks_len(None),
-                failing => lookups.checks_len(failing),
-            },
-            Query::ChecksWithMeta { .. } => nodes + lookups.checks_len(None),
-            Query::Merged(of) => self.rows(&of.plain(), enough),
+            Query::ChecksWithMeta {
+                service: Some(service),
+                ..
+            } => catalog.instance_count(service),
+            Query::StateChecks { state } | Query::ChecksWithMeta { state, .. } => {
+                match CheckStatus::parse(state) {
+                    Some(CheckStatus::Passing) | None => nodes + lookups.checks_len(None),
+                    failing => lookups.checks_len(failing),
+                }
+            }
+
+            Query::Merged(of) => self.rows(&of.plain(), filter, enough),
             Query::GatewayServices { .. }
             | Query::ExportedServices
             | Query::ServiceGroup(_)
@@ -128,13 +145,7 @@ impl Tables {
                 .count(),
             Query::PreparedQueries => self.prepared.rows.len(),
             Query::Coordinates => self.coordinates.rows.len(),
-            Query::Acl(
-                AclQuery::Tokens(_)
-                | AclQuery::Policies
-                | AclQuery::Roles(_)
-                | AclQuery::Methods
-                | AclQuery::BindingRules(_),
-            ) => self.acl.rows(),
+            Query::Acl(query) => self.acl.rows_of(query, enough),
             Query::Noop
             | Query::KvGet { .. }
             | Query::KvPage(_)
@@ -143,6 +154,7 @@ impl Tables {
             | Query::ClusterId
             | Query::Autopilot
             | Query::PreparedQuery { .. }
+            | Query::ListedPreparedQuery { .. }
             | Query::PreparedSearch(_)
             | Query::NodeCoordinate { .. }
             | Query::Entry { .. }
@@ -150,14 +162,13 @@ impl Tables {
             | Query::VirtualIp { .. }
             | Query::CaRoots
             | Query::CaConfig
-            | Query::Acl(_)
+            | Query::CatalogSummary(CatalogSummary::Usage)
             | Query::History => 1,
         }
     }
 
     fn rows_below(&self, prefix: &str, enough: usize) -> usize {
-        let entries = self.kv.entries.scan(prefix, 0).take(enough);
-        entries.map(rows_of_entry).sum()
+        self.kv.rows_of_entries(prefix, None, enough)
     }
 
     fn rows_of_write(&self, command: &KvCommand, enough: usize) -> usize {
@@ -206,6 +217,9 @@ impl Answer {
             Answer::ServiceNodes(rows) => rows.len(),
             Answer::NodeServices(Some(node)) => node.services.len(),
             Answer::Checks(rows) => rows.len(),
+            Answer::CatalogOverview(counts) => {
+                (counts.services.len() + counts.checks.len()) / NAMES_PER_ROW
+            }
             Answer::ServiceHealth(rows) => rows.len(),
             Answer::Sessions(rows) => rows.len(),
             Answer::PreparedQueries(rows) => rows.len(),

@@ -15,6 +15,7 @@ use super::{Change, Indexes};
 
 mod cursor;
 mod entry;
+mod listing;
 mod page;
 mod tree;
 
@@ -248,8 +249,13 @@ impl KvTable {
 
     /// Lists the keys with this prefix. If a separator is given, each key is truncated after the first separator that follows the
     /// prefix, and duplicates are removed.
-    pub(super) fn keys(&self, prefix: &str, separator: &str) -> Vec<Arc<str>> {
-        let names = page::names(self.entries.scan(prefix, 0), prefix, separator, None);
+    pub(super) fn keys(
+        &self,
+        prefix: &str,
+        separator: &str,
+        filter: Option<&dyn KeyFilter>,
+    ) -> Vec<Arc<str>> {
+        let names = page::names(self.entries.scan(prefix, 0), prefix, separator, filter);
         names.map(|(name, _)| name.as_str().into()).collect()
     }
 

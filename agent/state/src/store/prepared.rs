@@ -8,8 +8,10 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::command::{Outcome, Refusal};
+use super::secondary_index::SecondaryIndex;
 use super::session::Sessions;
 use super::{Change, Indexes};
+use crate::name::fold;
 
 /// A prepared query, as `/v1/query` shows it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,6 +45,21 @@ impl PreparedQuery {
     pub fn ruled_name(&self) -> Option<&str> {
         let is_template = !self.template.kind.is_empty();
         (is_template || !self.name.is_empty()).then_some(&self.name)
+    }
+
+    fn name_term(&self) -> Option<Term> {
+        let name = fold(self.ruled_name()?).into();
+        Some(if self.template.kind.is_empty() {
+            Term::Name(name)
+        } else {
+            Term::Prefix(name)
+        })
+    }
+
+    fn terms(&self) -> impl Iterator<Item = Term> + use<> {
+        let session =
+            (!self.session.is_empty()).then(|| Term::Session(self.session.as_str().into()));
+        self.name_term().into_iter().chain(session)
     }
 }
 
@@ -114,18 +131,47 @@ pub enum PreparedQueryCommand {
     Delete(Uuid),
 }
 
+/// The terms by which queries are found, other than by their ID. Names are case-folded.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Term {
+    /// The name of a query that is not a template.
+    Name(Box<str>),
+    /// The name of a template.
+    Prefix(Box<str>),
+    Session(Box<str>),
+}
+
 /// The table of prepared queries.
 #[derive(Clone, Default, PartialEq)]
 pub(super) struct Prepared {
     pub(super) rows: OrdMap<Uuid, Arc<PreparedQuery>>,
+    by_term: SecondaryIndex<Term, Uuid>,
     /// The index of the last change to this table.
     pub(super) index: u64,
 }
 
 impl Prepared {
     pub(super) fn restore(rows: Vec<Arc<PreparedQuery>>, index: u64) -> Self {
-        let rows = rows.into_iter().map(|row| (row.id, row)).collect();
-        Self { rows, index }
+        let mut table = Self {
+            index,
+            ..Self::default()
+        };
+        for row in rows {
+            table.insert(row);
+        }
+        table
+    }
+
+    fn insert(&mut self, row: Arc<PreparedQuery>) {
+        if let Some(old) = self.rows.insert(row.id, row.clone()) {
+            self.by_term.remove(old.terms(), &old.id);
+        }
+        self.by_term.insert(row.terms(), &row.id);
+    }
+
+    /// The queries with this term, by ID.
+    fn with(&self, term: Term) -> impl Iterator<Item = &Arc<PreparedQuery>> {
+        self.by_term.get(term).filter_map(|id| self.rows.get(id))
     }
 
     pub(super) fn apply(
@@ -141,7 +187,7 @@ impl Prepared {
                 None => return Outcome::refuse(Refusal::MissingQuery, "Query not found"),
             },
             PreparedQueryCommand::Delete(id) => {
-                self.remove(change, |query| query.id == *id);
+                self.remove(change, id);
                 return Outcome::Done;
             }
         };
@@ -153,7 +199,7 @@ impl Prepared {
             modify_index: change.index,
             ..PreparedQuery::clone(query)
         };
-        self.rows.insert(row.id, Arc::new(row));
+        self.insert(Arc::new(row));
         self.index = change.index;
         change.changed_topics.prepared();
         Outcome::Done
@@ -167,14 +213,12 @@ impl Prepared {
                 return refuse(format!("invalid session {:?}", query.session));
             }
         }
-        let is_template = !query.template.kind.is_empty();
-        let same = |other: &&Arc<PreparedQuery>| {
-            other.id != query.id
-                && other.name.eq_ignore_ascii_case(&query.name)
-                && other.template.kind.is_empty() != is_template
-        };
-        let named = !query.name.is_empty() || is_template;
-        if named && self.rows.values().any(|other| same(&other)) {
+        let mut similar = query
+            .name_term()
+            .into_iter()
+            .flat_map(|term| self.with(term));
+        if similar.any(|other| other.id != query.id && other.name.eq_ignore_ascii_case(&query.name))
+        {
             return refuse(format!(
                 "name '{}' aliases an existing query name",
                 query.name
@@ -188,21 +232,16 @@ impl Prepared {
         if self.rows.is_empty() {
             return;
         }
-        let session = session.to_string();
-        self.remove(change, |query| query.session == session);
+        let term = Term::Session(session.to_string().into());
+        let bound: Vec<Uuid> = self.by_term.get(term).copied().collect();
+        for id in &bound {
+            self.remove(change, id);
+        }
     }
 
-    fn remove(&mut self, change: &mut Change<'_>, gone: impl Fn(&PreparedQuery) -> bool) {
-        let doomed: Vec<Uuid> = self
-            .rows
-            .values()
-            .filter(|query| gone(query))
-            .map(|query| query.id)
-            .collect();
-        for id in &doomed {
-            self.rows.remove(id);
-        }
-        if !doomed.is_empty() {
+    fn remove(&mut self, change: &mut Change<'_>, id: &Uuid) {
+        if let Some(old) = self.rows.remove(id) {
+            self.by_term.remove(old.terms(), id);
             self.index = change.index;
             change.changed_topics.prepared();
         }
@@ -215,17 +254,29 @@ impl Prepared {
         {
             return Some(query.clone());
         }
-        let name = id_or_name.to_lowercase();
-        let plain = |query: &&Arc<PreparedQuery>| {
-            query.template.kind.is_empty() && !name.is_empty() && query.name.to_lowercase() == name
-        };
-        if let Some(query) = self.rows.values().find(plain) {
-            return Some(query.clone());
+        let name = fold(id_or_name);
+        let plain = self.with(Term::Name((*name).into())).next();
+        plain.or_else(|| self.longest_template(&name)).cloned()
+    }
+
+    /// The template with the longest name that is a prefix of this case-folded name.
+    fn longest_template(&self, mut name: &str) -> Option<&Arc<PreparedQuery>> {
+        let mut matching = Vec::new();
+        loop {
+            let term = Term::Prefix(name.into());
+            matching.extend(self.with(term.clone()));
+
+            // Every shorter prefix in the index is also a prefix of the term that sorts right before this one.
+            let Some(Term::Prefix(before)) = self.by_term.term_before(term) else {
+                break;
+            };
+            let shared = name.bytes().zip(before.bytes()).take_while(|(a, b)| a == b);
+            name = &name[..name.floor_char_boundary(shared.count())];
         }
-        let templates = self.rows.values().filter(|query| {
-            !query.template.kind.is_empty() && name.starts_with(&query.name.to_lowercase())
-        });
-        templates.max_by_key(|query| query.name.len()).cloned()
+        // Compare the stored names, because case folding can change a length.
+        matching
+            .into_iter()
+            .max_by_key(|query| (query.name.len(), query.id))
     }
 
     /// A copy in which every row was last modified at `index`.

@@ -10,7 +10,8 @@ use super::acl::{AclAnswer, AclQuery};
 use super::autopilot::Autopilot;
 use super::ca::{CaConfig, CaRoots};
 use super::catalog::{
-    Check, CheckStatus, Node, NodeInfo, Service, ServiceHealth, ServiceNode, ServicesOfNode,
+    CatalogOverview, CatalogSummary, CatalogUsage, Check, CheckStatus, Node, NodeInfo, Service,
+    ServiceHealth, ServiceNode, ServicesOfNode,
 };
 use super::coordinates::NodeCoordinate;
 use super::history::HistoryEntry;
@@ -227,6 +228,13 @@ pub enum Query {
     PreparedSearch(Box<PreparedSearch>),
     /// A page of the keys with a prefix, or their changes. Release 0.6.0 does not support this query.
     KvPage(Box<KvPageQuery>),
+    /// Counts over the whole catalog. Release 0.7.0 does not support this query.
+    CatalogSummary(CatalogSummary),
+    /// The row of [`Query::PreparedQueries`] with this ID, under the same ACL rules. Release 0.7.0 does not support this query.
+    ListedPreparedQuery {
+        /// Its ID.
+        id: Uuid,
+    },
 }
 
 /// The search of a prepared query in one datacenter.
@@ -423,6 +431,7 @@ impl Query {
                 | Query::Txn(_)
                 | Query::AddressOwners { .. }
                 | Query::PreparedQuery { .. }
+                | Query::ListedPreparedQuery { .. }
                 | Query::NodeCoordinate { .. }
                 | Query::Entry { .. }
                 | Query::Chain(_)
@@ -507,6 +516,10 @@ pub enum Answer {
     Revisions(Box<RevisionAnswer>),
     /// Answers [`Query::KvPage`].
     KvPage(Box<KvPage>),
+    /// Answers [`CatalogSummary::Usage`].
+    CatalogUsage(Box<CatalogUsage>),
+    /// Answers [`CatalogSummary::Overview`].
+    CatalogOverview(Box<CatalogOverview>),
 }
 
 impl Tables {
@@ -537,7 +550,9 @@ impl Tables {
             Query::Services { .. } | Query::Instances { .. } => {
                 Indexes::same(catalog.index.services)
             }
-            Query::PreparedQueries | Query::PreparedQuery { .. } => self.prepared.indexes(),
+            Query::PreparedQueries
+            | Query::PreparedQuery { .. }
+            | Query::ListedPreparedQuery { .. } => self.prepared.indexes(),
             Query::Coordinates | Query::NodeCoordinate { .. } => self.coordinates.indexes(),
             Query::Entries { .. } => self.entries.indexes(),
             Query::Entry { kind, .. } => self.entries.indexes_of_kind(kind),
@@ -568,7 +583,7 @@ impl Tables {
             },
             // Include the config entries' index, because the service summaries that are built from this answer also use gateway
             // entries.
-            Query::NodeInfos { node: None } => {
+            Query::NodeInfos { node: None } | Query::CatalogSummary(_) => {
                 Indexes::same(catalog.index.any().max(self.entries.index))
             }
             Query::NodeServices { node }

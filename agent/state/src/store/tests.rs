@@ -15,6 +15,7 @@ mod kv;
 mod lookups;
 mod mesh;
 mod model;
+mod prepared;
 mod restore;
 mod revisions;
 mod session_checks;

@@ -63,6 +63,7 @@ impl Topic {
             | Query::ServiceGroup(_)
             | Query::Merged(_)
             | Query::NodeInfos { node: None }
+            | Query::CatalogSummary(_)
             | Query::Graph(_)
             | Query::Revisions(_)
             | Query::PreparedSearch(_)
@@ -89,7 +90,9 @@ impl Topic {
             Query::Sessions | Query::NodeSessions { .. } => Topic::Sessions,
             Query::ClusterId => Topic::ClusterId,
             Query::Autopilot => Topic::Autopilot,
-            Query::PreparedQueries | Query::PreparedQuery { .. } => Topic::Prepared,
+            Query::PreparedQueries
+            | Query::PreparedQuery { .. }
+            | Query::ListedPreparedQuery { .. } => Topic::Prepared,
             Query::Coordinates | Query::NodeCoordinate { .. } => Topic::Coordinates,
             Query::Entries { .. }
             | Query::Entry { .. }

@@ -88,7 +88,8 @@ pub(super) async fn list_now<K: AclObject>(
 }
 
 fn unexpired<K: AclObject>(context: &Context, mut found: AclRows<K>) -> AclRows<K> {
-    found.rows.retain(|row| !row.is_over(context.unix_ms()));
+    let now_ms = context.unix_ms();
+    found.rows.retain(|row| !row.is_over(now_ms));
     found
 }
 

@@ -142,7 +142,7 @@ async fn list(context: &Context, request: &Request) -> Result<Response, Error> {
         rules: None,
         ..PolicyView::of(row)
     });
-    Ok(headers.add_to(context.json(&request.params, &views.collect::<Vec<_>>())))
+    Ok(headers.add_to(context.compact_json(&request.params, &views.collect::<Vec<_>>())))
 }
 
 async fn create(context: &Context, request: &Request) -> Result<Response, Error> {

@@ -154,7 +154,7 @@ async fn list(context: &Context, request: &Request) -> Result<Response, Error> {
         .iter()
         .map(|row| RoleView::of(row, &found.names))
         .collect();
-    Ok(headers.add_to(context.json(&request.params, &views)))
+    Ok(headers.add_to(context.compact_json(&request.params, &views)))
 }
 
 async fn create(context: &Context, request: &Request) -> Result<Response, Error> {

@@ -320,7 +320,7 @@ async fn list(context: &Context, request: &Request) -> Result<Response, Error> {
         .iter()
         .map(|row| TokenView::of(row, &found.names))
         .collect();
-    Ok(headers.add_to(context.json(params, &views)))
+    Ok(headers.add_to(context.compact_json(params, &views)))
 }
 
 async fn create(context: &Context, request: &Request) -> Result<Response, Error> {

@@ -96,7 +96,7 @@ impl AclToken {
 
     /// The key under which an answer's name map stores this token's name. It is the bitwise inverse of the accessor ID, so that
     /// it does not collide with the IDs of policies and roles.
-    fn name_key(&self) -> Uuid {
+    pub(super) fn name_key(&self) -> Uuid {
         Uuid::from_u128(!self.accessor.as_u128())
     }
 

@@ -1,34 +1,43 @@
 //! The ACL tables and their constraints.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use super::terms::{self, Term};
 use super::{
     ANONYMOUS_ACCESSOR, ANONYMOUS_SECRET, AclAnswer, AclBindingRule, AclCommand, AclMethod,
     AclPolicy, AclQuery, AclRole, AclToken, TokenFilter,
 };
 use crate::name::is_same_name;
 use crate::store::command::{Outcome, Refusal};
+use crate::store::secondary_index::SecondaryIndex;
 use crate::store::{Change, Indexes};
+
+static BUILTIN_POLICIES: LazyLock<[Arc<AclPolicy>; 2]> =
+    LazyLock::new(|| AclPolicy::builtin().map(Arc::new));
 
 /// A row of an ACL table.
 trait Row: Clone {
-    type Key: Ord + Clone;
+    type Key: Ord + Clone + Default;
     fn key(&self) -> Self::Key;
+    fn terms(&self) -> Vec<Term>;
     /// Create and modify index.
     fn indexes(&mut self) -> (&mut u64, &mut u64);
 }
 
 macro_rules! row {
-    ($row:ty, $key:ty, $field:ident) => {
+    ($row:ty, $key:ty, $field:ident, $terms:path) => {
         impl Row for $row {
             type Key = $key;
             fn key(&self) -> $key {
                 self.$field.clone()
+            }
+            fn terms(&self) -> Vec<Term> {
+                $terms(self)
             }
             fn indexes(&mut self) -> (&mut u64, &mut u64) {
                 (&mut self.create_index, &mut self.modify_index)
@@ -37,15 +46,16 @@ macro_rules! row {
     };
 }
 
-row!(AclToken, Uuid, accessor);
-row!(AclPolicy, Uuid, id);
-row!(AclRole, Uuid, id);
-row!(AclMethod, String, name);
-row!(AclBindingRule, Uuid, id);
+row!(AclToken, Uuid, accessor, terms::of_token);
+row!(AclPolicy, Uuid, id, terms::of_policy);
+row!(AclRole, Uuid, id, terms::of_role);
+row!(AclMethod, String, name, terms::of_method);
+row!(AclBindingRule, Uuid, id, terms::of_rule);
 
 #[derive(Clone, PartialEq)]
 struct Table<R: Row> {
     rows: OrdMap<R::Key, Arc<R>>,
+    by_term: SecondaryIndex<Term, R::Key>,
     /// The last index that changed this table.
     index: u64,
 }
@@ -54,6 +64,7 @@ impl<R: Row> Default for Table<R> {
     fn default() -> Self {
         Self {
             rows: OrdMap::new(),
+            by_term: SecondaryIndex::default(),
             index: 0,
         }
     }
@@ -61,8 +72,23 @@ impl<R: Row> Default for Table<R> {
 
 impl<R: Row> Table<R> {
     fn restore(rows: Vec<Arc<R>>, index: u64) -> Self {
-        let rows = rows.into_iter().map(|row| (row.key(), row)).collect();
-        Self { rows, index }
+        let mut table = Self {
+            index,
+            ..Self::default()
+        };
+        for row in rows {
+            table.insert(row);
+        }
+        table
+    }
+
+    fn insert(&mut self, row: Arc<R>) {
+        let key = row.key();
+        let terms = row.terms();
+        if let Some(old) = self.rows.insert(key.clone(), row) {
+            self.by_term.remove(old.terms(), &key);
+        }
+        self.by_term.insert(terms, &key);
     }
 
     fn modified(&self, key: &R::Key) -> u64 {
@@ -85,13 +111,14 @@ impl<R: Row> Table<R> {
         *row.indexes().0 = created;
         *row.indexes().1 = index;
         let row = Arc::new(row);
-        self.rows.insert(key, row.clone());
+        self.insert(row.clone());
         self.index = index;
         Ok(row)
     }
 
     fn remove(&mut self, index: u64, key: &R::Key) -> Option<Arc<R>> {
         let gone = self.rows.remove(key)?;
+        self.by_term.remove(gone.terms(), key);
         self.index = index;
         Some(gone)
     }
@@ -104,9 +131,25 @@ impl<R: Row> Table<R> {
         self.rows.get(key).into_iter().cloned().collect()
     }
 
-    fn filter(&self, wanted: impl Fn(&R) -> bool) -> Vec<Arc<R>> {
-        let rows = self.rows.values().filter(|row| wanted(row));
-        rows.cloned().collect()
+    /// The rows with this term, by key.
+    fn with(&self, term: Term) -> impl Iterator<Item = &Arc<R>> {
+        self.by_term.get(term).filter_map(|key| self.rows.get(key))
+    }
+
+    /// The rows with this term, or all rows without one.
+    fn select(&self, term: Option<Term>) -> Vec<Arc<R>> {
+        match term {
+            Some(term) => self.with(term).cloned().collect(),
+            None => self.all(),
+        }
+    }
+
+    /// The length of [`Table::select`]. Counting stops at `enough`.
+    fn count(&self, term: Option<Term>, enough: usize) -> usize {
+        match term {
+            Some(term) => self.by_term.get(term).take(enough).count(),
+            None => self.rows.len(),
+        }
     }
 
     /// A copy in which every row was last modified at `index`.
@@ -161,15 +204,6 @@ pub(in crate::store) struct AclState {
 }
 
 impl Acl {
-    /// Number of rows of all tables.
-    pub(in crate::store) fn rows(&self) -> usize {
-        self.tokens.rows.len()
-            + self.policies.rows.len()
-            + self.roles.rows.len()
-            + self.methods.rows.len()
-            + self.rules.rows.len()
-    }
-
     pub(in crate::store) fn restore(parts: Parts) -> Self {
         let Parts {
             mut tokens,
@@ -264,7 +298,7 @@ impl Acl {
 
     /// Whether any token has a name.
     pub fn has_token_names(&self) -> bool {
-        self.tokens.rows.values().any(|row| !row.name.is_empty())
+        self.tokens.with(Term::HasName).next().is_some()
     }
 
     /// Index of the last bootstrap; 0 for none.
@@ -332,11 +366,7 @@ impl Acl {
 
     /// Finds a policy, including the built-in ones.
     pub fn policy(&self, id: &Uuid) -> Option<Arc<AclPolicy>> {
-        if let Some(row) = self.policies.rows.get(id) {
-            return Some(row.clone());
-        }
-        let builtin = AclPolicy::builtin().into_iter().find(|row| row.id == *id);
-        builtin.map(Arc::new)
+        self.policies.rows.get(id).or_else(|| builtin(id)).cloned()
     }
 
     /// Finds a role.
@@ -346,20 +376,25 @@ impl Acl {
 
     /// One policy by name.
     pub fn policy_named(&self, name: &str) -> Option<Arc<AclPolicy>> {
-        let mut all = self.policies().into_iter();
-        all.find(|row| is_same(&row.name, name))
+        self.policies_named(name).next().cloned()
+    }
+
+    fn policies_named<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Arc<AclPolicy>> {
+        let builtin = BUILTIN_POLICIES
+            .iter()
+            .filter(|row| row.name.eq_ignore_ascii_case(name));
+        builtin.chain(self.policies.with(Term::name(name)))
     }
 
     /// One role by name.
     pub fn role_named(&self, name: &str) -> Option<&Arc<AclRole>> {
-        let mut all = self.roles.rows.values();
-        all.find(|row| is_same(&row.name, name))
+        self.roles.with(Term::name(name)).next()
     }
 
     /// One auth method by name, ignoring case. The exact spelling wins, because stored names may differ only in case.
     pub fn method_named(&self, name: &str) -> Option<&Arc<AclMethod>> {
         self.method(name)
-            .or_else(|| self.methods().find(|row| is_same(&row.name, name)))
+            .or_else(|| self.methods.with(Term::name(name)).next())
     }
 
     /// The stored spelling of an auth method's name, which binding rules and tokens use.
@@ -379,7 +414,7 @@ impl Acl {
 
     /// Binding rules of an auth method.
     pub fn rules_of(&self, method: &str) -> Vec<Arc<AclBindingRule>> {
-        self.rules.filter(|rule| rule.auth_method == method)
+        self.rules.select(Some(Term::Method(method.into())))
     }
 
     /// The accessor IDs of up to `limit` expired tokens.
@@ -389,16 +424,12 @@ impl Acl {
         expired.map(|row| row.accessor).take(limit).collect()
     }
 
-    /// The earliest expiration time of any token.
-    pub fn next_end(&self) -> Option<u64> {
-        let rows = self.tokens.rows.values();
-        rows.filter_map(|row| row.expires_ms).min()
-    }
-
     fn policies(&self) -> Vec<Arc<AclPolicy>> {
-        let mut all: Vec<_> = AclPolicy::builtin().into_iter().map(Arc::new).collect();
-        all.extend(self.policies.rows.values().cloned());
-        all
+        BUILTIN_POLICIES
+            .iter()
+            .chain(self.policies.rows.values())
+            .cloned()
+            .collect()
     }
 
     pub(in crate::store) fn apply(
@@ -513,14 +544,13 @@ impl Acl {
     }
 
     fn set_policy(&mut self, index: u64, policy: &AclPolicy, cas: u64) -> Result<(), Outcome> {
-        if is_builtin(&policy.id) {
+        if builtin(&policy.id).is_some() {
             return Err(invalid(
                 "Changing the Rules for the builtin policies is not permitted",
             ));
         }
         let name = &policy.name;
-        let same = |row: &Arc<AclPolicy>| row.id != policy.id && is_same(&row.name, name);
-        if self.policies().iter().any(same) {
+        if self.policies_named(name).any(|row| row.id != policy.id) {
             return Err(invalid(format!(
                 "Invalid Policy: A Policy with Name {name:?} already exists"
             )));
@@ -529,11 +559,10 @@ impl Acl {
     }
 
     fn delete_policy(&mut self, index: u64, id: &Uuid) -> Result<(), Outcome> {
-        if is_builtin(id) {
-            let name = self.policy(id).map(|row| row.name.clone());
+        if let Some(policy) = builtin(id) {
             return Err(invalid(format!(
                 "Delete operation not permitted on the builtin {} policy",
-                name.unwrap_or_default()
+                policy.name
             )));
         }
         self.policies.remove(index, id);
@@ -542,8 +571,11 @@ impl Acl {
 
     fn set_role(&mut self, index: u64, role: &AclRole, cas: u64) -> Result<(), Outcome> {
         let name = &role.name;
-        let same = |row: &&Arc<AclRole>| row.id != role.id && is_same(&row.name, name);
-        if self.roles.rows.values().any(|row| same(&row)) {
+        if self
+            .roles
+            .with(Term::name(name))
+            .any(|row| row.id != role.id)
+        {
             return Err(invalid(format!(
                 "Invalid Role: A Role with Name {name:?} already exists"
             )));
@@ -556,10 +588,10 @@ impl Acl {
         if self.methods.remove(index, &name.to_owned()).is_none() {
             return;
         }
-        for rule in self.rules.filter(|rule| rule.auth_method == name) {
+        for rule in self.rules_of(name) {
             self.rules.remove(index, &rule.id);
         }
-        for token in self.tokens.filter(|token| token.auth_method == name) {
+        for token in self.tokens.select(Some(Term::Method(name.into()))) {
             self.tokens.remove(index, &token.accessor);
             self.secrets.remove(token.secret.as_str());
         }
@@ -590,10 +622,9 @@ impl Acl {
             AclQuery::PolicyNamed(name) => {
                 AclAnswer::Policies(self.policy_named(name).into_iter().collect())
             }
-            AclQuery::Roles(policy) => self.named_roles(self.roles.filter(|role| {
-                let names = |id| role.grants.policies.contains(id);
-                policy.as_ref().is_none_or(names)
-            })),
+            AclQuery::Roles(policy) => {
+                self.named_roles(self.roles.select(policy.map(Term::Policy)))
+            }
             AclQuery::Role(id) => self.named_roles(self.roles.one(id)),
             AclQuery::RoleNamed(name) => {
                 self.named_roles(self.role_named(name).into_iter().cloned().collect())
@@ -631,30 +662,59 @@ impl Acl {
                 && method.is_none_or(|name| row.auth_method == name)
                 && service.as_ref().is_none_or(has_service)
         };
-        let mut rows = self.tokens.filter(wanted);
+        let mut rows = self.tokens.select(self.term_of(filter));
+        rows.retain(|row| wanted(row));
         let anonymous = AclToken::anonymous();
         if !self.tokens.rows.contains_key(&anonymous.accessor) && wanted(&anonymous) {
-            rows.insert(0, Arc::new(anonymous));
-            rows.sort_by_key(|row| row.accessor);
+            let at = rows.partition_point(|row| row.accessor < anonymous.accessor);
+            rows.insert(at, Arc::new(anonymous));
         }
         rows
+    }
+
+    /// A term that all tokens have which match the filter.
+    fn term_of(&self, filter: &TokenFilter) -> Option<Term> {
+        let method = filter.method.as_deref().filter(|name| !name.is_empty());
+        let terms = [
+            filter.policy.map(Term::Policy),
+            filter.role.map(Term::Role),
+            method.map(|name| Term::Method(self.method_spelling(name).into())),
+            filter.service.as_deref().map(Term::service),
+        ];
+        terms.into_iter().flatten().next()
+    }
+
+    /// The number of rows that a query visits. Counting stops at `enough`.
+    pub(in crate::store) fn rows_of(&self, query: &AclQuery, enough: usize) -> usize {
+        match query {
+            AclQuery::Tokens(filter) => self.tokens.count(self.term_of(filter), enough),
+            AclQuery::Policies => self.policies.rows.len(),
+            AclQuery::Roles(policy) => self.roles.count(policy.map(Term::Policy), enough),
+            AclQuery::Methods => self.methods.rows.len(),
+            AclQuery::BindingRules(_) => self.rules.rows.len(),
+            _ => 1,
+        }
     }
 
     fn named_tokens(&self, rows: Vec<Arc<AclToken>>) -> AclAnswer {
         let mut names = BTreeMap::new();
         for row in &rows {
-            names.append(&mut self.names_of(row));
+            self.name_token(row, &mut names);
         }
         AclAnswer::Tokens(rows, names)
     }
 
     /// The names of a token's policies and roles, and of the token itself. See [`AclToken::restore_name`].
     pub fn names_of(&self, token: &AclToken) -> BTreeMap<Uuid, String> {
-        let mut names: BTreeMap<_, _> = token.name_entry().into_iter().collect();
-        self.name_policies(&token.grants.policies, &mut names);
-        let roles = token.roles.iter().filter_map(|id| self.role(id));
-        names.extend(roles.map(|role| (role.id, role.name.clone())));
+        let mut names = BTreeMap::new();
+        self.name_token(token, &mut names);
         names
+    }
+
+    fn name_token(&self, token: &AclToken, names: &mut BTreeMap<Uuid, String>) {
+        names.extend(token.name_entry());
+        self.name_policies(&token.grants.policies, names);
+        add_names(&token.roles, names, |id| Some(self.role(id)?.name.clone()));
     }
 
     fn named_roles(&self, rows: Vec<Arc<AclRole>>) -> AclAnswer {
@@ -666,8 +726,7 @@ impl Acl {
     }
 
     fn name_policies(&self, ids: &[Uuid], names: &mut BTreeMap<Uuid, String>) {
-        let policies = ids.iter().filter_map(|id| self.policy(id));
-        names.extend(policies.map(|policy| (policy.id, policy.name.clone())));
+        add_names(ids, names, |id| Some(self.policy(id)?.name.clone()));
     }
 
     pub(in crate::store) fn indexes(&self, query: &AclQuery) -> Indexes {
@@ -689,12 +748,21 @@ impl Acl {
     }
 }
 
-fn is_builtin(id: &Uuid) -> bool {
-    AclPolicy::builtin().iter().any(|row| row.id == *id)
+fn builtin(id: &Uuid) -> Option<&'static Arc<AclPolicy>> {
+    BUILTIN_POLICIES.iter().find(|row| row.id == *id)
 }
 
-fn is_same(name: &str, other: &str) -> bool {
-    name.eq_ignore_ascii_case(other)
+/// Adds the missing names of these IDs. `name_of` returns `None` for a deleted object.
+fn add_names(
+    ids: &[Uuid],
+    names: &mut BTreeMap<Uuid, String>,
+    name_of: impl Fn(&Uuid) -> Option<String>,
+) {
+    for id in ids {
+        if !names.contains_key(id) {
+            names.extend(name_of(id).map(|name| (*id, name)));
+        }
+    }
 }
 
 fn invalid(text: impl Into<String>) -> Outcome {

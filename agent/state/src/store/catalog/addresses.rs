@@ -57,7 +57,7 @@ impl Catalog {
             self.touch_instance(change, &fresh);
             self.services_changed(change);
             if let Some(row) = self.nodes.get_mut(&node) {
-                row.services.insert(id, Arc::new(fresh));
+                row.insert_service(id, Arc::new(fresh));
             }
             self.touch_node(change, &node);
         }

@@ -7,17 +7,25 @@ use std::sync::Arc;
 use imbl::ordmap::Entry;
 use imbl::{OrdMap, OrdSet};
 
+use super::address_index::AddressIndex;
+use super::summary::KindCounts;
 use super::{Check, CheckStatus, SERF_HEALTH, Service};
 
 #[derive(Clone, Default, PartialEq)]
 pub(in crate::store) struct Lookups {
     /// Number of instances by service name, and by name and tag.
     names: OrdMap<(Arc<str>, Option<Arc<str>>), usize>,
+    /// Number of checks by name.
+    pub(in crate::store) check_names: OrdMap<Arc<str>, usize>,
     /// Checks that do not pass, by status, node (lower case) and id.
     failing: OrdMap<(CheckStatus, Arc<str>, Arc<str>), Arc<Check>>,
     /// Nodes (lower case) that have a [`SERF_HEALTH`] check.
     pub(in crate::store) gossip_nodes: OrdSet<Arc<str>>,
+    pub(in crate::store) addresses: AddressIndex,
     pub(in crate::store) instances: usize,
+    /// Number of distinct names in `names`.
+    pub(super) service_names: usize,
+    pub(super) kinds: KindCounts,
     /// Number of checks by status.
     checks: [usize; 3],
     changed: Changed,
@@ -39,32 +47,40 @@ impl PartialEq for Changed {
 }
 
 impl Lookups {
-    /// Records that an instance was added, replaced or removed at a log index.
+    /// Records that an instance of a node was added, replaced or removed at a log index.
     pub(super) fn replace_service(
         &mut self,
         index: u64,
+        node: &str,
         old: Option<&Service>,
         new: Option<&Service>,
     ) {
+        let [old_address, new_address] = [old, new].map(|row| row.map_or("", |row| &row.address));
+        self.addresses.replace(node, old_address, new_address);
+        if let Some(old) = old {
+            self.kinds.add(old, -1);
+        }
+        if let Some(new) = new {
+            self.kinds.add(new, 1);
+        }
+
         if old.map(|s| (&s.service, &s.tags)) == new.map(|s| (&s.service, &s.tags)) {
             return;
         }
         self.instances = self.instances + usize::from(new.is_some()) - usize::from(old.is_some());
         // Add before removing, so that a key shared by the old and new instance never drops to zero.
         for key in new.into_iter().flat_map(name_keys) {
-            let count = self.names.entry(key).or_default();
-            *count += 1;
-            if *count == 1 {
+            let is_name = key.1.is_none();
+            if count_up(&mut self.names, key) {
+                self.service_names += usize::from(is_name);
                 self.changed.names = index;
             }
         }
         for key in old.into_iter().flat_map(name_keys) {
-            if let Entry::Occupied(mut count) = self.names.entry(key) {
-                *count.get_mut() -= 1;
-                if *count.get() == 0 {
-                    count.remove();
-                    self.changed.names = index;
-                }
+            let is_name = key.1.is_none();
+            if count_down(&mut self.names, key) {
+                self.service_names -= usize::from(is_name);
+                self.changed.names = index;
             }
         }
     }
@@ -77,6 +93,15 @@ impl Lookups {
         old: Option<&Arc<Check>>,
         new: Option<&Arc<Check>>,
     ) {
+        if old.map(|check| &check.name) != new.map(|check| &check.name) {
+            if let Some(new) = new {
+                count_up(&mut self.check_names, new.name.as_str().into());
+            }
+            if let Some(old) = old {
+                count_down(&mut self.check_names, old.name.as_str().into());
+            }
+        }
+
         let key = |check: &Check| (check.status, node.clone(), check.check_id.as_str().into());
         if let Some(old) = old {
             self.checks[old.status as usize] -= 1;
@@ -113,6 +138,12 @@ impl Lookups {
     pub(super) fn name_keys(&self) -> impl Iterator<Item = (&str, Option<&str>)> {
         let keys = self.names.keys();
         keys.map(|(name, tag)| (&**name, tag.as_deref()))
+    }
+
+    /// Service names with their number of instances, in ascending order.
+    pub(super) fn instances_by_name(&self) -> impl Iterator<Item = (&Arc<str>, &usize)> {
+        let untagged = self.names.iter().filter(|((_, tag), _)| tag.is_none());
+        untagged.map(|((name, _), count)| (name, count))
     }
 
     /// Service names with every tag that an instance carries.
@@ -164,4 +195,24 @@ fn name_keys(service: &Service) -> impl Iterator<Item = (Arc<str>, Option<Arc<st
     std::iter::once(None)
         .chain(tags)
         .map(move |tag| (name.clone(), tag))
+}
+
+/// Increments the count of a key. Returns whether the key is new.
+pub(super) fn count_up<K: Ord + Clone>(counts: &mut OrdMap<K, usize>, key: K) -> bool {
+    let count = counts.entry(key).or_default();
+    *count += 1;
+    *count == 1
+}
+
+/// Decrements the count of a key, and removes the key at zero. Returns whether it was removed.
+pub(super) fn count_down<K: Ord + Clone>(counts: &mut OrdMap<K, usize>, key: K) -> bool {
+    let Entry::Occupied(mut count) = counts.entry(key) else {
+        return false;
+    };
+    *count.get_mut() -= 1;
+    let is_last = *count.get() == 0;
+    if is_last {
+        count.remove();
+    }
+    is_last
 }

@@ -1,7 +1,7 @@
 //! The proxies and gateways of the catalog, for their status.
 
-use super::table::NodeRow;
-use super::{CheckStatus, SERF_HEALTH, Service};
+use super::node_row::NodeRow;
+use super::{SERF_HEALTH, Service};
 use crate::store::Store;
 
 /// A proxy or gateway in the catalog.
@@ -22,10 +22,11 @@ impl Store {
         self.tables.catalog.nodes.values().flat_map(proxies_of)
     }
 
-    /// The proxies and gateways on nodes that run no agent.
-    pub fn agentless_proxies(&self) -> impl Iterator<Item = RegisteredProxy<'_>> {
+    /// The number of running proxies and gateways on nodes that run no agent.
+    pub fn agentless_proxies(&self) -> usize {
         let nodes = self.tables.catalog.nodes.values();
-        nodes.filter(|row| !has_agent(row)).flat_map(proxies_of)
+        let agentless = nodes.filter(|row| row.running_proxies > 0 && !has_agent(row));
+        agentless.map(|row| row.running_proxies).sum()
     }
 
     /// Whether a node has a service with this ID.
@@ -44,14 +45,10 @@ fn proxies_of(row: &NodeRow) -> impl Iterator<Item = RegisteredProxy<'_>> {
         .services
         .values()
         .filter(|service| !service.kind.is_empty());
-    proxies.map(move |service| {
-        let checks = row.checks.of(&service.id).iter();
-        let worst = checks.map(|check| check.status).max();
-        RegisteredProxy {
-            node: &row.node.node,
-            has_agent: has_agent(row),
-            service,
-            is_running: worst.is_some_and(|worst| worst != CheckStatus::Critical),
-        }
+    proxies.map(move |service| RegisteredProxy {
+        node: &row.node.node,
+        has_agent: has_agent(row),
+        service,
+        is_running: row.is_running_proxy(service),
     })
 }

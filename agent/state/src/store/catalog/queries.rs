@@ -5,12 +5,14 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
+use super::node_row::NodeRow;
 use super::prefetch;
-use super::table::{Catalog, NodeRow, ServiceRow, lower};
+use super::table::{Catalog, ServiceRow, lower};
 use super::{
     Check, CheckStatus, Node, NodeInfo, Service, ServiceHealth, ServiceNode, ServicesOfNode,
 };
 use crate::entries::gateways::RegisteredService;
+use crate::name::is_same_name;
 use crate::store::command::{Outcome, Refusal};
 use crate::store::{Indexes, Store};
 
@@ -135,15 +137,25 @@ impl Catalog {
         state: &str,
         meta: &BTreeMap<String, String>,
     ) -> Vec<Arc<Check>> {
-        let service = service.map(str::to_lowercase);
-        let wanted = |check: &Check| {
+        let wanted = |check: &&Arc<Check>| {
             (state == "any" || check.status.as_str() == state)
-                && service
-                    .as_ref()
-                    .is_none_or(|name| check.service_name.to_lowercase() == *name)
+                && service.is_none_or(|name| is_same_name(&check.service_name, name))
         };
-        let checks = self.rows_with(meta).flat_map(|row| row.checks.values());
-        checks.filter(|check| wanted(check)).cloned().collect()
+        let mut rows: Vec<&NodeRow> = match (service, CheckStatus::parse(state)) {
+            (Some(service), _) => self.instance_rows(service).map(|(row, _)| row).collect(),
+            (None, Some(CheckStatus::Passing) | None) => self.nodes.values().collect(),
+            (None, Some(failing)) => {
+                let checks = self.lookups.failing(failing);
+                checks
+                    .filter_map(|check| self.node_row(&check.node))
+                    .collect()
+            }
+        };
+        rows.dedup_by(|a, b| std::ptr::eq(*a, *b));
+        rows.retain(|row| has_meta(row, meta));
+
+        let checks = rows.into_iter().flat_map(|row| row.checks.values());
+        checks.filter(wanted).cloned().collect()
     }
 
     /// Instances of a service that carry all these tags.
@@ -228,10 +240,10 @@ impl Catalog {
             .collect()
     }
 
-    /// Nodes and services with this address. Scans every row: reverse lookups are rare, and an index would slow down
-    /// registrations.
+    /// Nodes and services with this address.
     pub(in crate::store) fn owners_of(&self, address: &str) -> (Vec<Arc<Node>>, Vec<Arc<Service>>) {
-        let rows = || self.nodes.values();
+        let candidates = self.lookups.addresses.candidates(address);
+        let rows = || candidates.iter().filter_map(|name| self.nodes.get(*name));
         // An IPv6 address has several spellings.
         let ipv6 = address.parse::<std::net::Ipv6Addr>().ok();
         let is_match = |own: &str| own == address || (ipv6.is_some() && own.parse().ok() == ipv6);
@@ -329,9 +341,7 @@ impl Catalog {
         &'a self,
         meta: &'a BTreeMap<String, String>,
     ) -> impl Iterator<Item = &'a NodeRow> {
-        self.nodes
-            .values()
-            .filter(move |row| meta.iter().all(|(k, v)| row.node.meta.get(k) == Some(v)))
+        self.nodes.values().filter(|row| has_meta(row, meta))
     }
 
     fn instance_rows(&self, service: &str) -> impl Iterator<Item = (&NodeRow, &Arc<Service>)> {
@@ -368,6 +378,10 @@ fn health_of<'a>(
         })
         .filter(passes)
         .collect()
+}
+
+fn has_meta(row: &NodeRow, meta: &BTreeMap<String, String>) -> bool {
+    meta.iter().all(|(k, v)| row.node.meta.get(k) == Some(v))
 }
 
 fn has_tags(service: &Service, tags: &[String]) -> bool {

@@ -5,8 +5,8 @@ use imbl::{OrdMap, OrdSet};
 use uuid::Uuid;
 
 use super::addresses::keep_virtual;
-use super::checks::Checks;
 use super::lookups::Lookups;
+use super::node_row::NodeRow;
 use super::session_checks::SessionChecks;
 use super::{Check, CheckStatus, Node, SERF_HEALTH, Service};
 use crate::entries::gateways::TERMINATING;
@@ -28,23 +28,6 @@ pub(in crate::store) struct Catalog {
     pub(in crate::store) session_checks: SessionChecks,
     pub(in crate::store) lookups: Lookups,
     pub(in crate::store) index: TableIndexes,
-}
-
-/// A node with its services and checks.
-#[derive(Clone, PartialEq)]
-pub(in crate::store) struct NodeRow {
-    pub(in crate::store) node: Arc<Node>,
-    pub(in crate::store) services: OrdMap<Arc<str>, Arc<Service>>,
-    pub(in crate::store) checks: Checks,
-    pub(in crate::store) index: u64,
-}
-
-impl NodeRow {
-    fn insert_check(&mut self, check: Arc<Check>) {
-        let service = self.services.get_key_value(check.service_id.as_str());
-        self.checks
-            .insert(check.clone(), service.map(|(id, _)| id.clone()));
-    }
 }
 
 /// The instances of one service.
@@ -114,17 +97,18 @@ impl Catalog {
             if let Some(id) = dump.node.id {
                 catalog.ids.insert(id, name.clone());
             }
-            let mut row = NodeRow {
-                node: dump.node,
-                services: OrdMap::new(),
-                checks: Checks::default(),
-                index: dump.index,
-            };
+            catalog
+                .lookups
+                .addresses
+                .replace_node(&name, None, Some(&dump.node.address));
+            let mut row = NodeRow::new(dump.node, dump.index);
             for service in dump.services {
                 let id: Arc<str> = service.id.as_str().into();
                 catalog.link(&name, &id, &service);
-                catalog.lookups.replace_service(0, None, Some(&service));
-                row.services.insert(id, service);
+                catalog
+                    .lookups
+                    .replace_service(0, &name, None, Some(&service));
+                row.insert_service(id, service);
             }
             for mut check in dump.checks {
                 if let Some(service) = row.services.get(check.service_id.as_str())
@@ -279,6 +263,10 @@ impl Catalog {
             return Ok(());
         }
 
+        let former_address = existing.map(|row| row.node.address.as_str());
+        self.lookups
+            .addresses
+            .replace_node(name, former_address, Some(&fresh.address));
         let former_id = existing.and_then(|row| row.node.id);
         let fresh = Arc::new(Node {
             modify_index: change.index,
@@ -293,12 +281,7 @@ impl Catalog {
         match self.nodes.get_mut(name) {
             Some(row) => row.node = fresh,
             None => {
-                let row = NodeRow {
-                    node: fresh,
-                    services: OrdMap::new(),
-                    checks: Checks::default(),
-                    index: change.index,
-                };
+                let row = NodeRow::new(fresh, change.index);
                 self.nodes.insert(name.clone(), row);
             }
         }
@@ -356,7 +339,7 @@ impl Catalog {
         }
 
         self.lookups
-            .replace_service(change.index, existing.as_deref(), Some(&fresh));
+            .replace_service(change.index, name, existing.as_deref(), Some(&fresh));
         let id: Arc<str> = fresh.id.as_str().into();
         let names = |s: &Service| (lower(&s.service), s.mesh_target());
         if let Some(old) = existing.filter(|old| names(old) != names(&fresh)) {
@@ -367,7 +350,7 @@ impl Catalog {
         self.services_changed(change);
         if let Some(row) = self.nodes.get_mut(name) {
             let modify_index = change.index;
-            row.services.insert(
+            row.insert_service(
                 id,
                 Arc::new(Service {
                     modify_index,
@@ -439,10 +422,13 @@ impl Catalog {
         if let Some(id) = row.node.id {
             self.ids.remove(&id);
         }
+        self.lookups
+            .addresses
+            .replace_node(name, Some(&row.node.address), None);
         for (id, service) in &row.services {
             self.unlink(change, name, id, service);
             self.lookups
-                .replace_service(change.index, Some(service), None);
+                .replace_service(change.index, name, Some(service), None);
         }
         for check in row.checks.values() {
             self.session_checks.remove(name, check);
@@ -474,13 +460,13 @@ impl Catalog {
         let Some(row) = self.nodes.get_mut(name) else {
             return;
         };
-        let Some((id, service)) = row.services.remove_with_key(id) else {
+        let Some((id, service)) = row.remove_service(id) else {
             return;
         };
         let checks = row.checks.of(&id).to_vec();
         self.unlink(change, name, &id, &service);
         self.lookups
-            .replace_service(change.index, Some(&service), None);
+            .replace_service(change.index, name, Some(&service), None);
         self.services_changed(change);
         self.touch_node(change, name);
         for check in checks {
@@ -498,7 +484,7 @@ impl Catalog {
         let Some(row) = self.nodes.get_mut(name) else {
             return;
         };
-        let Some((id, check)) = row.checks.remove(id) else {
+        let Some((id, check)) = row.remove_check(id) else {
             return;
         };
         self.session_checks.remove(name, &check);

@@ -111,7 +111,10 @@ impl Store {
         if page.next.is_some() || !query.after().is_empty() {
             page.cursor = self.provisional(page.cursor, reader);
         }
-        (page, listing.has_hidden())
+        let is_partial = reader
+            .filter
+            .is_some_and(|filter| self.has_hidden_keys(&query.prefix, filter));
+        (page, is_partial)
     }
 
     /// The approximate number of rows in the answer. Counting keys stops at `enough`.
@@ -213,7 +216,7 @@ impl<'a> Listing<'a> {
         let deleted = self.names(&self.table.deletions, since + 1);
         let deleted = deleted.filter(|(name, _)| match name {
             Name::Key(_) => true,
-            Name::Folder(folder) => self.readable_below(folder).next().is_none(),
+            Name::Folder(folder) => self.table.readable(folder, self.filter).next().is_none(),
         });
         let deleted = deleted.map(|(name, _)| name.as_str().into());
         page.deleted = deleted.take(KV_PAGE_KEYS_MAX + 1).collect();
@@ -259,27 +262,11 @@ impl<'a> Listing<'a> {
 
     /// False if the folder certainly had a readable key at the index `since`, and ever after.
     fn may_be_new(&self, folder: &str, since: u64) -> bool {
-        let mut first_keys = self.readable_below(folder).take(NEW_FOLDER_KEYS);
+        let mut first_keys = self
+            .table
+            .readable(folder, self.filter)
+            .take(NEW_FOLDER_KEYS);
         first_keys.all(|entry| entry.meta().create_index > since)
-    }
-
-    fn readable_below<'s>(&'s self, folder: &'s str) -> impl Iterator<Item = &'s KvEntry> {
-        let scan = self.table.entries.scan(folder, 0);
-        names(scan, folder, "", self.filter).map(|(_, entry)| entry)
-    }
-
-    fn has_hidden(&self) -> bool {
-        let Some(filter) = self.filter else {
-            return false;
-        };
-        let mut scan = self.table.entries.scan(&self.query.prefix, 0);
-        while let Some(key) = scan.next().map(KvEntry::key) {
-            if !filter.may_read(key) {
-                return true;
-            }
-            skip_keys_like(key, filter, &mut scan);
-        }
-        false
     }
 }
 
@@ -307,15 +294,20 @@ pub(super) fn names<'a, T: Item>(
     separator: &'a str,
     filter: Option<&'a dyn KeyFilter>,
 ) -> impl Iterator<Item = (Name<'a>, &'a T)> {
+    // A prefix with which all keys are readable. It saves a check of each key.
+    let mut readable: Option<&[u8]> = None;
     std::iter::from_fn(move || {
         loop {
             let item = scan.next()?;
             let key = std::str::from_utf8(item.key_bytes()).expect("keys are UTF-8");
             if let Some(filter) = filter
-                && !filter.may_read(key)
+                && !readable.is_some_and(|prefix| key.as_bytes().starts_with(prefix))
             {
-                skip_keys_like(key, filter, &mut scan);
-                continue;
+                if !filter.may_read(key) {
+                    skip_keys_like(key, filter, &mut scan);
+                    continue;
+                }
+                readable = key.as_bytes().get(..filter.deciding_len(key));
             }
 
             let name = Name::of(key, prefix, separator);
@@ -328,7 +320,7 @@ pub(super) fn names<'a, T: Item>(
 }
 
 /// Skips the following keys that are certainly as readable as `key`.
-fn skip_keys_like<T: Item>(key: &str, filter: &dyn KeyFilter, scan: &mut Scan<'_, T>) {
+pub(super) fn skip_keys_like<T: Item>(key: &str, filter: &dyn KeyFilter, scan: &mut Scan<'_, T>) {
     if let Some(prefix) = key.as_bytes().get(..filter.deciding_len(key)) {
         scan.skip_prefix(prefix);
     }

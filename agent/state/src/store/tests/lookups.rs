@@ -12,6 +12,9 @@ const STATUSES: [CheckStatus; 3] = [
     CheckStatus::Critical,
 ];
 
+/// The last two are the same address.
+const ADDRESSES: [&str; 4] = ["", "10.0.0.9", "fe80::1", "FE80:0::1"];
+
 fn instance(id: u8, name: &str, tags: &[&str], port: u16) -> Service {
     Service {
         id: format!("i{id}"),
@@ -41,6 +44,12 @@ fn change(f: &mut Fixture, (kind, node, id, choice): (u8, u8, u8, usize)) {
         0..=2 => {
             let tags = [&[][..], &["x"], &["x", "y", "x"]][choice % 3];
             let service = instance(id, ["web", "Web", "db"][choice / 3], tags, kind.into());
+            let service = Service {
+                kind: ["", "connect-proxy", "mesh-gateway"][(choice + usize::from(kind)) % 3]
+                    .to_owned(),
+                address: ADDRESSES[choice % 4].to_owned(),
+                ..service
+            };
             f.register(&node, vec![service], Vec::new());
             return;
         }
@@ -50,6 +59,7 @@ fn change(f: &mut Fixture, (kind, node, id, choice): (u8, u8, u8, usize)) {
                 status: STATUSES[choice % 3],
                 service_id: ["", "i0", "i1"][choice / 3].to_owned(),
                 output: kind.to_string(),
+                name: ["", "ping"][usize::from(kind) % 2].to_owned(),
                 ..Check::default()
             };
             f.register(&node, Vec::new(), vec![check]);
@@ -60,22 +70,83 @@ fn change(f: &mut Fixture, (kind, node, id, choice): (u8, u8, u8, usize)) {
             id: format!("i{id}"),
         },
         7 => Deregister::Check { node, id: check_id },
+        8 => {
+            let address = ADDRESSES[choice % 4].to_owned();
+            f.apply(Command::Register(Box::new(Register {
+                node: Node {
+                    node,
+                    address,
+                    ..Node::default()
+                },
+                skip_node_update: false,
+                services: Vec::new(),
+                checks: Vec::new(),
+            })));
+            return;
+        }
         _ => Deregister::Node { node },
     };
     f.apply(Command::Deregister(removal));
+}
+
+/// Compares the answers that come from counts and from the index of addresses with a scan of all nodes.
+fn assert_derived_answers(store: &Store, nodes: &[NodeInfo]) {
+    for summary in [CatalogSummary::Usage, CatalogSummary::Overview] {
+        assert_eq!(
+            store.query(&Query::CatalogSummary(summary)),
+            summary.of(nodes)
+        );
+    }
+
+    let agentless = store
+        .proxies()
+        .filter(|proxy| proxy.is_running && !proxy.has_agent);
+    assert_eq!(store.agentless_proxies(), agentless.count());
+
+    for spellings in [&ADDRESSES[1..2], &ADDRESSES[2..]] {
+        let is_match = |address: &str| spellings.contains(&address);
+        let services = nodes.iter().flat_map(|info| &info.services);
+        let scanned = Answer::AddressOwners {
+            nodes: nodes
+                .iter()
+                .map(|info| info.node.clone())
+                .filter(|node| is_match(&node.address))
+                .collect(),
+            services: services
+                .filter(|service| is_match(&service.address))
+                .cloned()
+                .collect(),
+        };
+        let address = spellings[0].to_owned();
+        assert_eq!(store.query(&Query::AddressOwners { address }), scanned);
+    }
+
+    for status in STATUSES {
+        let state = status.as_str().to_owned();
+        let with_meta = Query::ChecksWithMeta {
+            service: None,
+            state,
+            meta: BTreeMap::new(),
+        };
+        assert_eq!(
+            store.query(&with_meta),
+            store.query(&in_state(status.as_str()))
+        );
+    }
 }
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
     #[test]
     fn catalog_lookups_match_a_full_scan_and_wake_queries_exactly_on_changes(
-        steps in prop::collection::vec((0..9_u8, 0..3_u8, 0..3_u8, 0..9_usize), 1..40),
+        steps in prop::collection::vec((0..10_u8, 0..3_u8, 0..3_u8, 0..9_usize), 1..40),
     ) {
         let mut f = Fixture::new();
         for step in steps {
             let before = f.store.clone();
             change(&mut f, step);
             let Answer::NodeInfos(nodes) = f.store.query(&Query::NodeInfos { node: None }) else { panic!() };
+            assert_derived_answers(&f.store, &nodes);
             let mut scanned: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
             let services: Vec<_> = nodes.iter().flat_map(|node| &node.services).collect();
             for service in &services {
@@ -142,6 +213,11 @@ fn cost_of_key_lists_and_deletes_depends_on_the_prefix() {
     }
     assert!(store.is_large(&list("many/")));
     assert!(!store.is_large(&list("many/499")));
+    let folders = Query::KvKeys {
+        prefix: String::new(),
+        separator: "/".into(),
+    };
+    assert_eq!(store.rows(&folders), 1);
     assert!(store.is_slow(&command("many/", KvOp::DeleteTree)));
     assert!(!store.is_slow(&command("many/499", KvOp::DeleteTree)));
     assert!(!store.is_slow(&command("many/", KvOp::Delete)));
