@@ -4,7 +4,7 @@
 //! state makes them invalid. The tables cover other invalid input.
 
 use ::tests::Random;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use crate::table::{Group, Known, ROOT, Reason, Request, with_acls};
 
@@ -136,14 +136,9 @@ fn shows(path: &str) -> Request {
     }
 }
 
-/// Returns true with a probability of 1 in `chances`.
-fn once_in(random: &mut Random, chances: u64) -> bool {
-    random.below(chances) == 0
-}
-
 /// Adds a field to an object with a probability of 1 in `chances`.
 fn sometimes(random: &mut Random, chances: u64, object: &mut Value, field: &str, value: Value) {
-    if once_in(random, chances) {
+    if random.once_in(chances) {
         object[field] = value;
     }
 }
@@ -158,7 +153,7 @@ fn new_session(number: u64, behavior: &str) -> Request {
 
 fn session(random: &mut Random) -> Request {
     let number = random.below(3);
-    if once_in(random, 2) {
+    if random.once_in(2) {
         new_session(number, random.pick::<&str>(&["release", "delete"]))
     } else {
         writes(
@@ -211,7 +206,7 @@ let key = *random.pick(&["a", "a/b", "b"]);
 fn catalog(random: &mut Random) -> Request {
     let node = *random.pick(&NODES);
     let service = *random.pick(&SERVICES);
-    if once_in(random, 4) {
+    if random.once_in(4) {
         let mut gone = json!({"Node": node});
         sometimes(random, 2, &mut gone, "ServiceID", json!(service));
         return writes("PUT", "catalog/deregister", &gone);
@@ -227,7 +222,7 @@ fn catalog(random: &mut Random) -> Request {
         json!({"lan": "10.9.9.9"}),
     );
     sometimes(random, 8, &mut new, "SkipNodeUpdate", json!(true));
-    if once_in(random, 2) {
+    if random.once_in(2) {
         new["Service"] = instance(random, service);
     }
     let status = *random.pick(&["passing", "warning", "critical"]);
@@ -285,7 +280,7 @@ fn acl(random: &mut Random) -> Request {
     let mut new = match kind {
         0 => json!({"Name": format!("p{first}"), "Rules": rules}),
         1 => json!({"Name": format!("r{first}")}),
-        _ => json!({"Description": "t", "Local": once_in(random, 4)}),
+        _ => json!({"Description": "t", "Local": random.once_in(4)}),
     };
     if kind > 0 {
         sometimes(random, 2, &mut new, "Policies", policies);
@@ -305,13 +300,6 @@ fn acl(random: &mut Random) -> Request {
         ["acl/policy", "acl/role", "acl/token"][kind as usize],
         &new,
     )
-}
-
-/// Builds an object from these fields, omitting null values.
-fn object(fields: impl IntoIterator<Item = (&'static str, Value)>) -> Value {
-    let fields = fields.into_iter().filter(|(_, value)| !value.is_null());
-    let fields = fields.map(|(name, value)| (name.to_owned(), value));
-    Value::Object(fields.collect::<Map<_, _>>())
 }
 
 #[cfg(test)]

@@ -90,6 +90,11 @@ impl Random {
         self.0.next_u64() % bound
     }
 
+    /// True with a probability of 1 in `chances`.
+    pub fn once_in(&mut self, chances: u64) -> bool {
+        self.below(chances) == 0
+    }
+
     /// A random element of `items`, which must not be empty.
     pub fn pick<'a, T>(&mut self, items: &'a [T]) -> &'a T {
         &items[self.below(items.len() as u64) as usize]

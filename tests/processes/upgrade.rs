@@ -5,6 +5,7 @@ mod entry_point;
 mod images;
 mod migration;
 mod mixed_clients;
+mod mixed_entries;
 mod mixed_versions;
 mod packages;
 mod protocol_versions;

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ::tests::Random;
 use serde_json::{Value, json};
 
-use super::{DEFAULT, known, once_in, shows, sometimes, writes};
+use super::{DEFAULT, known, shows, sometimes, writes};
 use crate::table::{Group, Request};
 
 /// The statuses of alias checks are compared only at the end of each round, because Consul may take a minute to update them.
@@ -49,9 +49,9 @@ impl File {
     fn draw(random: &mut Random) -> Self {
         let mut file = Self::default();
         for id in SERVICES {
-            if once_in(random, 3) {
+            if random.once_in(3) {
                 file.services.insert(id, service(random, id, "id"));
-                if once_in(random, 2) {
+                if random.once_in(2) {
                     file.checks.push(check(random, id));
                 }
             }
@@ -121,13 +121,13 @@ fn change(random: &mut Random) -> Request {
             call(format!("check/{result}/{check}?note=n{note}"))
         }
         18 => {
-            let enable = once_in(random, 2);
+            let enable = random.once_in(2);
             let reason = random.below(3);
             call(format!(
                 "service/maintenance/{id}?enable={enable}&reason=r{reason}"
             ))
         }
-        19 => call(format!("maintenance?enable={}", once_in(random, 4))),
+        19 => call(format!("maintenance?enable={}", random.once_in(4))),
         _ => {
             let name = format!("alias-{}", random.below(2));
             put(
@@ -158,7 +158,7 @@ fn replace_checks(random: &mut Random) -> Vec<Request> {
 fn load(random: &mut Random, file: &mut File) -> Vec<Request> {
     let method = *random.pick(&["RELOAD", "RESTART"]);
     let mut reset = BTreeSet::new();
-    if once_in(random, 2) {
+    if random.once_in(2) {
         let old = std::mem::replace(file, File::draw(random));
         // Consul would give their last result to a later check with the same ID.
         reset = &old.check_ids() - &file.check_ids();

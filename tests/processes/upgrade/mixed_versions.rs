@@ -27,7 +27,7 @@ const AGENTS: [&str; 5] = ["A", "B", "C", "D", "E"];
 const WRITERS: usize = 6;
 
 /// Pause after each request, because other tests run in parallel.
-const REQUEST_PAUSE: Duration = Duration::from_millis(20);
+pub(super) const REQUEST_PAUSE: Duration = Duration::from_millis(20);
 
 /// Threads that write until they are dropped.
 struct Writers {
@@ -125,7 +125,7 @@ fn wait_for_change(agent: &Agent, key: &str) -> JoinHandle<String> {
 /// Restarts each of `servers` with another binary, the leader last. After each restart, waits until autopilot reports all servers
 /// healthy.
 #[track_caller]
-fn replace_servers(cluster: &mut Cluster, servers: &[&str], program: &Path) {
+pub(super) fn replace_servers(cluster: &mut Cluster, servers: &[&str], program: &Path) {
     let leader = cluster.leader_among(&SERVERS);
     let mut order = servers.to_vec();
     order.sort_by_key(|name| *name == leader);
@@ -152,8 +152,11 @@ fn replace_servers(cluster: &mut Cluster, servers: &[&str], program: &Path) {
 
 /// Agents of different releases must not mistake each other for copies, forks or another cluster.
 #[track_caller]
-fn assert_no_alarms(cluster: &Cluster) {
-    for name in AGENTS {
+pub(super) fn assert_no_alarms(cluster: &Cluster) {
+    for name in AGENTS
+        .into_iter()
+        .filter(|name| cluster[*name].is_running())
+    {
         let own = cluster[name].json("/v1/agent/self");
         let alarms = own["Stats"]["alarms"].as_object();
         assert!(
