@@ -2,7 +2,6 @@
 //! runs many nodes in one process.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,6 +12,7 @@ use agent_env::Clock;
 
 mod filter;
 mod handles;
+mod prometheus;
 mod push;
 mod statsd;
 #[cfg(test)]
@@ -31,8 +31,6 @@ const PREFIX: &str = "consul";
 const WINDOW_MS: u64 = 10_000;
 /// Number of values of each sample from which Prometheus quantiles are computed; new values replace the oldest.
 const KEPT_VALUES: usize = 512;
-/// The quantiles that Consul's summaries have.
-const QUANTILES: [f64; 3] = [0.5, 0.9, 0.99];
 
 /// Settings of the metrics.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -403,53 +401,6 @@ impl Metrics {
         summary
     }
 
-    /// All metrics in Prometheus' text format 0.0.4; `None` if Prometheus is disabled.
-    pub fn prometheus(&self) -> Option<String> {
-        if !self.settings.prometheus {
-            return None;
-        }
-        let mut text = String::new();
-        let mut last = String::new();
-
-        for (key, metric) in self.metrics.lock().iter() {
-            let mut state = metric.state.lock();
-            let name = prometheus_name(&format!("{PREFIX}.{}", key.name));
-            if name != last {
-                let kind = match key.kind {
-                    Kind::Gauge => "gauge",
-                    Kind::Counter => "counter",
-                    Kind::Sample => "summary",
-                };
-                // Writing to a string cannot fail, here and below.
-                let _ = writeln!(text, "# HELP {name} {name}\n# TYPE {name} {kind}");
-                last.clone_from(&name);
-            }
-
-            let labels = prometheus_labels(&key.labels);
-            match key.kind {
-                Kind::Gauge => {
-                    let _ = writeln!(text, "{name}{} {}", braced(&labels), state.gauge);
-                }
-                Kind::Counter => {
-                    let _ = writeln!(text, "{name}{} {}", braced(&labels), state.total.sum);
-                }
-                Kind::Sample => {
-                    let mut values = state.recent_values(self.window());
-                    for quantile in QUANTILES {
-                        let mut labels = labels.clone();
-                        labels.push(format!("quantile=\"{quantile}\""));
-                        let value = at_quantile(&mut values, quantile);
-                        let _ = writeln!(text, "{name}{} {value}", braced(&labels));
-                    }
-                    let labels = braced(&labels);
-                    let _ = writeln!(text, "{name}_sum{labels} {}", state.total.sum);
-                    let _ = writeln!(text, "{name}_count{labels} {}", state.total.count);
-                }
-            }
-        }
-        Some(text)
-    }
-
     /// Time until the current window is complete.
     pub fn until_next_window(&self) -> Duration {
         Duration::from_millis(WINDOW_MS - self.clock.unix_ms() % WINDOW_MS)
@@ -522,40 +473,4 @@ fn timestamp(unix_seconds: u64) -> String {
     let seconds = i64::try_from(unix_seconds).unwrap_or(i64::MAX);
     let time = jiff::Timestamp::from_second(seconds).unwrap_or(jiff::Timestamp::MAX);
     time.strftime("%Y-%m-%d %H:%M:%S +0000 UTC").to_string()
-}
-
-fn prometheus_name(name: &str) -> String {
-    let safe = |c: char| if c.is_ascii_alphanumeric() { c } else { '_' };
-    name.chars().map(safe).collect()
-}
-
-fn prometheus_labels(labels: &[(String, String)]) -> Vec<String> {
-    labels
-        .iter()
-        .map(|(name, value)| {
-            let value = value
-                .replace('\\', "\\\\")
-                .replace('"', "\\\"")
-                .replace('\n', "\\n");
-            format!("{name}=\"{value}\"")
-        })
-        .collect()
-}
-
-fn braced(labels: &[String]) -> String {
-    if labels.is_empty() {
-        return String::new();
-    }
-    format!("{{{}}}", labels.join(","))
-}
-
-/// The nearest-rank quantile; `NaN` without values, as in Prometheus' own libraries.
-fn at_quantile(values: &mut [f64], quantile: f64) -> f64 {
-    if values.is_empty() {
-        return f64::NAN;
-    }
-    let rank = (quantile * values.len() as f64).ceil() as usize;
-    *values
-        .select_nth_unstable_by(rank.saturating_sub(1), f64::total_cmp)
-        .1
 }
