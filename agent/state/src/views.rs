@@ -9,8 +9,8 @@ use serde_json::{Map, Value, json};
 use uuid::Uuid;
 
 use crate::{
-    Check, CheckStatus, Locality, Mesh, Node, NodeInfo, Service, ServiceAddress, ServiceHealth,
-    ServiceNode, ServicePort, ServicesOfNode, SmallMap, Weights,
+    Check, CheckStatus, Locality, Mesh, Node, NodeInfo, SERVERS_SERVICE, Service, ServiceAddress,
+    ServiceHealth, ServiceNode, ServicePort, ServicesOfNode, SmallMap, Weights,
 };
 
 /// The key of a node's meta data that holds its version.
@@ -337,7 +337,29 @@ pub struct NodeInfoView<'a> {
 impl<'a> NodeInfoView<'a> {
     /// `version` is the node's version from gossip. The node's own metadata takes precedence.
     pub fn of(info: &'a NodeInfo, version: Option<&str>) -> Self {
-        let node = &info.node;
+        Self {
+            services: info.services.iter().map(|s| NodeService::of(s)).collect(),
+            checks: checks(&info.checks),
+            ..Self::without_rows(&info.node, version)
+        }
+    }
+
+    /// A summary with the number of services. It has only the `consul` service, which marks a server, and the node-level checks.
+    pub fn summary(info: &'a NodeInfo, version: Option<&str>) -> Self {
+        let services = info
+            .services
+            .iter()
+            .filter(|row| row.service == SERVERS_SERVICE);
+        let checks = info.checks.iter().filter(|row| row.service_id.is_empty());
+        Self {
+            services: services.map(|row| NodeService::of(row)).collect(),
+            checks: checks.map(|row| CheckView::of(row)).collect(),
+            service_count: Some(info.services.len()),
+            ..Self::without_rows(&info.node, version)
+        }
+    }
+
+    fn without_rows(node: &'a Node, version: Option<&str>) -> Self {
         let mut meta = Cow::Borrowed(&node.meta);
         if let Some(version) = version
             && !meta.contains_key(VERSION)
@@ -350,20 +372,11 @@ impl<'a> NodeInfoView<'a> {
             address: &node.address,
             tagged_addresses: &node.tagged_addresses,
             meta,
-            services: info.services.iter().map(|s| NodeService::of(s)).collect(),
-            checks: checks(&info.checks),
+            services: Vec::new(),
+            checks: Vec::new(),
             service_count: None,
             release: None,
         }
-    }
-
-    /// Reduces this entry to a summary with the number of services. Keeps only the `consul` service, which marks a server, and
-    /// the node-level checks.
-    pub fn summary(mut self) -> Self {
-        self.service_count = Some(self.services.len());
-        self.services.retain(|service| service.service == "consul");
-        self.checks.retain(|check| check.service_id.is_empty());
-        self
     }
 }
 

@@ -54,16 +54,15 @@ async fn nodes(context: &Context, request: &Request) -> Result<Response, Error> 
         if !params.has("summary") {
             return Ok(
                 context.catalog_list(params, filter, infos, move |info, out| {
-                    out.push(&view(info, &versions))
+                    out.push(&versions.view(info, NodeInfoView::of))
                 }),
             );
         }
         // Apply the filter before summarizing, so that it can match fields that the summary omits.
         Ok(
             context.catalog_list(params, ResultFilter::default(), infos, move |info, out| {
-                let whole = view(info, &versions);
-                if filter.matches(&whole) {
-                    out.push(&whole.summary());
+                if filter.matches_all() || filter.matches(&versions.view(info, NodeInfoView::of)) {
+                    out.push(&versions.view(info, NodeInfoView::summary));
                 }
             }),
         )
@@ -77,7 +76,10 @@ async fn node(context: &Context, request: &Request) -> Result<Response, Error> {
     let query = queries::node_infos(Some(request.name("Missing node name")?));
     render::list(context, params, &query, None, async |infos| {
         Ok(match infos.first() {
-            Some(info) => context.json(params, &view(info, &Versions::of(context, params))),
+            Some(info) => context.json(
+                params,
+                &Versions::of(context, params).view(info, NodeInfoView::of),
+            ),
             None => empty(StatusCode::NOT_FOUND),
         })
     })
@@ -109,16 +111,18 @@ impl Versions {
         }
         versions
     }
-}
 
-fn view<'a>(info: &'a NodeInfo, versions: &Versions) -> NodeInfoView<'a> {
-    let version = versions.compatible.get(&info.node.address);
-    let mut view = NodeInfoView::of(info, version.map(String::as_str));
-    view.release = info
-        .node
-        .id
-        .and_then(|id| versions.releases.get(&id).cloned());
-    view
+    /// The view that `show` builds, with the versions of the node's agent.
+    fn view<'a>(
+        &self,
+        info: &'a NodeInfo,
+        show: fn(&'a NodeInfo, Option<&str>) -> NodeInfoView<'a>,
+    ) -> NodeInfoView<'a> {
+        let version = self.compatible.get(&info.node.address);
+        let mut view = show(info, version.map(String::as_str));
+        view.release = info.node.id.and_then(|id| self.releases.get(&id).cloned());
+        view
+    }
 }
 
 /// Counts nodes, instances and checks by status.
