@@ -27,6 +27,7 @@ mod clone;
 mod command;
 mod coordinates;
 mod cost;
+mod counts;
 mod entries;
 mod extra_fields;
 mod feature;

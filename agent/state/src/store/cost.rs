@@ -87,7 +87,7 @@ impl Tables {
             }
             Query::Txn(ops) => self.rows_of_txn(ops, enough),
             Query::Revisions(query) => {
-                self.revisions.list.len() + self.rows_below(&query.scope().name, enough)
+                self.revisions.rows_of(query.scope()) + self.rows_below(&query.scope().name, enough)
             }
             Query::Nodes { .. } => nodes,
             Query::Services { meta } if meta.is_empty() => lookups.names_len() / NAMES_PER_ROW,

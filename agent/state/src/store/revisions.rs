@@ -1,17 +1,22 @@
 //! The history of keys and config entries. For each change, it stores a revision: the version of the row that the change
 //! replaced.
 //!
-//! Revisions are kept in one list, in the order of their indexes. So a write only appends, and queries scan the list.
+//! Revisions are kept in one list, in the order of their indexes. A query for a prefix scans the list, and a query for one name
+//! visits only the commands that changed it.
 
+use std::cmp::Ordering;
 use std::collections::HashMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use imbl::Vector;
+use crc32c::crc32c;
+use imbl::{OrdMap, Vector};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::command::Outcome;
+use super::counts::{count_down, count_up};
 use super::{Change, ConfigEntry, KvEntry, Store, Tables};
 
 mod read;
@@ -118,6 +123,8 @@ pub(super) struct Revisions {
     pub(super) state: Arc<RevisionState>,
     /// The oldest first.
     pub(super) list: Vector<Arc<Revision>>,
+    /// The number of revisions by [`Revision::lookup_key`]. It is derived from the list.
+    by_name: OrdMap<(u32, u64), usize>,
     /// The sum of [`Revision::bytes`].
     pub(super) bytes: u64,
 }
@@ -153,6 +160,11 @@ impl Revision {
             Replaced::NoKey(key) => (RevisedTable::Keys, key),
             Replaced::Entry(name, _) => (RevisedTable::Entries, name),
         }
+    }
+
+    /// A checksum of the name, which takes less memory than the name, and the index.
+    fn lookup_key(&self) -> (u32, u64) {
+        (crc32c(self.name().1.as_bytes()), self.index)
     }
 
     /// The row before the change.
@@ -205,16 +217,9 @@ impl Store {
 
     /// Returns the index to pass to [`RevisionCommand::Expire`]; `None` if no revision is older than this time.
     pub fn expired_revisions(&self, before_unix_ms: u64) -> Option<u64> {
-        let list = &self.tables.revisions.list;
-        let young = list.binary_search_by(|revision| {
-            if revision.unix_ms < before_unix_ms {
-                std::cmp::Ordering::Less
-            } else {
-                std::cmp::Ordering::Greater
-            }
-        });
-        let last = young.unwrap_or_else(|at| at).checked_sub(1)?;
-        list.get(last).map(|revision| revision.index)
+        let revisions = &self.tables.revisions;
+        let expired = revisions.count_while(|revision| revision.unix_ms < before_unix_ms);
+        Some(revisions.list.get(expired.checked_sub(1)?)?.index)
     }
 }
 
@@ -247,6 +252,9 @@ impl Revisions {
             state: Arc::new(state),
             ..Self::default()
         };
+        for revision in &list {
+            count_up(&mut table.by_name, revision.lookup_key());
+        }
         table.set_list(list);
         table
     }
@@ -281,6 +289,7 @@ impl Revisions {
             };
             if !revision.is_excluded(&settings.excluded) {
                 self.bytes += revision.bytes();
+                count_up(&mut self.by_name, revision.lookup_key());
                 self.list.push_back(Arc::new(revision));
             }
         }
@@ -292,6 +301,7 @@ impl Revisions {
     /// Drops all revisions, because they no longer describe the current rows.
     pub(super) fn clear(&mut self, change: &Change<'_>) {
         self.set_list(Vec::new());
+        self.by_name.clear();
         Arc::make_mut(&mut self.state).floor = (change.index, change.unix_ms);
     }
 
@@ -308,8 +318,15 @@ impl Revisions {
 
     fn purge(&mut self, change: &Change<'_>, is_purged: impl Fn(&Revision) -> bool) {
         if self.is_on() {
-            let kept = self.list.iter().filter(|revision| !is_purged(revision));
-            self.set_list(kept.cloned().collect());
+            let (purged, kept): (Vec<_>, _) = self
+                .list
+                .iter()
+                .cloned()
+                .partition(|revision| is_purged(revision));
+            for revision in purged {
+                count_down(&mut self.by_name, revision.lookup_key());
+            }
+            self.set_list(kept);
             Arc::make_mut(&mut self.state).purged = change.index;
         }
     }
@@ -326,9 +343,12 @@ impl Revisions {
             if *count <= PER_NAME_MAX {
                 *oldest = kept.len();
                 kept.push(revision.clone());
-            } else if *count == PER_NAME_MAX + 1 {
+                continue;
+            }
+            if *count == PER_NAME_MAX + 1 {
                 Arc::make_mut(&mut kept[*oldest]).follows_gap = true;
             }
+            count_down(&mut self.by_name, revision.lookup_key());
         }
         kept.reverse();
         self.set_list(kept);
@@ -340,6 +360,7 @@ impl Revisions {
     fn drop_oldest(&mut self) {
         if let Some(oldest) = self.list.pop_front() {
             self.bytes -= oldest.bytes();
+            count_down(&mut self.by_name, oldest.lookup_key());
             Arc::make_mut(&mut self.state).floor = (oldest.index, oldest.unix_ms);
         }
     }
@@ -351,7 +372,41 @@ impl Revisions {
 
     /// The revisions in a scope, the oldest first.
     fn within<'a>(&'a self, scope: &Scope) -> impl DoubleEndedIterator<Item = &'a Revision> {
-        let all = self.list.iter().map(|revision| &**revision);
-        all.filter(move |revision| scope.contains(revision.name()))
+        let positions = self.parts_with(scope).into_iter().flatten();
+        positions
+            .map(|at| &*self.list[at])
+            .filter(move |revision| scope.contains(revision.name()))
+    }
+
+    /// The number of revisions that a search for a scope visits.
+    pub(super) fn rows_of(&self, scope: &Scope) -> usize {
+        self.parts_with(scope).iter().map(Range::len).sum()
+    }
+
+    /// The parts of the list that may have revisions in a scope, in ascending order.
+    fn parts_with(&self, scope: &Scope) -> Vec<Range<usize>> {
+        if scope.is_prefix {
+            return std::iter::once(0..self.list.len()).collect();
+        }
+        let name = crc32c(scope.name.as_bytes());
+        let commands = self.by_name.range((name, 0)..=(name, u64::MAX));
+        let part = |index: u64| {
+            self.count_while(|revision| revision.index < index)
+                ..self.count_while(|revision| revision.index <= index)
+        };
+        commands.map(|((_, index), _)| part(*index)).collect()
+    }
+
+    /// The number of oldest revisions that satisfy the predicate, which must hold for no later one.
+    fn count_while(&self, predicate: impl Fn(&Revision) -> bool) -> usize {
+        let side = |revision: &Arc<Revision>| {
+            if predicate(revision) {
+                Ordering::Less
+            } else {
+                Ordering::Greater
+            }
+        };
+        let (Ok(count) | Err(count)) = self.list.binary_search_by(side);
+        count
     }
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use crc32c::crc32c;
 use imbl::OrdMap;
 
-use super::lookups::{count_down, count_up};
+use crate::store::counts::{count_down, count_up};
 use crate::store::secondary_index::SecondaryIndex;
 
 /// The addresses of nodes and instances. It holds only checksums for an instance, which takes about 25 bytes. So a search may also

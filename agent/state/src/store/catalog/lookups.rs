@@ -4,12 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use imbl::ordmap::Entry;
 use imbl::{OrdMap, OrdSet};
 
 use super::address_index::AddressIndex;
 use super::summary::KindCounts;
 use super::{Check, CheckStatus, SERF_HEALTH, Service};
+use crate::store::counts::{count_down, count_up};
 
 #[derive(Clone, Default, PartialEq)]
 pub(in crate::store) struct Lookups {
@@ -195,24 +195,4 @@ fn name_keys(service: &Service) -> impl Iterator<Item = (Arc<str>, Option<Arc<st
     std::iter::once(None)
         .chain(tags)
         .map(move |tag| (name.clone(), tag))
-}
-
-/// Increments the count of a key. Returns whether the key is new.
-pub(super) fn count_up<K: Ord + Clone>(counts: &mut OrdMap<K, usize>, key: K) -> bool {
-    let count = counts.entry(key).or_default();
-    *count += 1;
-    *count == 1
-}
-
-/// Decrements the count of a key, and removes the key at zero. Returns whether it was removed.
-pub(super) fn count_down<K: Ord + Clone>(counts: &mut OrdMap<K, usize>, key: K) -> bool {
-    let Entry::Occupied(mut count) = counts.entry(key) else {
-        return false;
-    };
-    *count.get_mut() -= 1;
-    let is_last = *count.get() == 0;
-    if is_last {
-        count.remove();
-    }
-    is_last
 }

@@ -309,3 +309,40 @@ proptest::proptest! {
         }
     }
 }
+
+#[test]
+fn history_of_one_key_equals_that_of_its_prefix_after_evictions_and_purges() {
+    let mut f = with_history(8 << 10);
+    let key = |name: &str| Scope {
+        is_prefix: false,
+        ..below(name)
+    };
+    for round in 0..60 {
+        let set = |key: &str, value: u32| {
+            TxnOp::Kv(KvCommand {
+                key: key.to_owned(),
+                op: KvOp::Set(write(&value.to_string())),
+            })
+        };
+        let other = ["b", "c", "d"][round as usize % 3];
+        f.apply(Command::Txn(vec![
+            set("a", round),
+            set(other, round),
+            set("a", round + 100),
+        ]));
+        match round {
+            40 => drop(f.revise(RevisionCommand::Purge(key("b")))),
+            50 => drop(f.revise(RevisionCommand::Expire(45))),
+            _ => {}
+        }
+
+        for name in ["a", "b", "c", "missing"] {
+            assert_eq!(
+                f.revisions(RevisionQuery::Edits(key(name))),
+                RevisionAnswer::Edits(f.edits(name))
+            );
+        }
+    }
+    let query = Query::Revisions(Box::new(RevisionQuery::Edits(key("missing"))));
+    assert_eq!(f.store.rows(&query), 0);
+}
