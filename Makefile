@@ -153,7 +153,7 @@ profile:
 ## Measures beside etcd, and writes the tables of docs/reference/benchmarks.md
 ## CONSUL=PATH: also beside that Consul binary; CONSUL_NOTE=TEXT: how it was built
 ## BENCH=cluster, disk, failover, secure, kv, watchers, dns or catalog: prints one part of the summary
-## BENCH=health, watches, large, production, mesh, hollow, kube or instructions: writes a table of its own
+## BENCH=width, health, watches, large, production, mesh, hollow, kube or instructions: writes a table of its own
 bench: prepare
 	$(RELEASE) $(RELEASE_PROGRAMS) $(if $(filter instructions,$(BENCH)),--features rustix/use-libc-auxv)
 	$(RELEASE) --config tests/bench/unused.toml -p tests $(TOOLS) --bin bench

@@ -7,7 +7,7 @@ use crate::config::Options;
 use crate::{BUILD_DATE, REVISION, daemon};
 use agent_cli::{Binary, CommandResult, Failure, Io};
 
-pub use agent_cli::verbs;
+pub use agent_cli::{commands, verbs};
 
 /// The version numbers that the agent reports.
 pub mod version {

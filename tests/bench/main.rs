@@ -29,6 +29,7 @@ mod usage;
 mod value;
 mod waiting;
 mod watches;
+mod width;
 
 use std::fs;
 use std::path::Path;
@@ -61,7 +62,8 @@ const SUMMARY: [Part; 8] = [
 ];
 
 /// The parts that have their own section of the page.
-const ALONE: [Part; 8] = [
+const ALONE: [Part; 9] = [
+    ("width", width::measure),
     ("health", health::measure),
     ("watches", watches::measure),
     ("large", large::measure),

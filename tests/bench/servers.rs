@@ -13,7 +13,7 @@ use crate::table::{Figure, Row, Who};
 const CONNECTIONS_MAX: u32 = 15_000;
 
 /// The management token of servers with ACLs.
-const MANAGER: &str = "00000000-0000-4000-8000-100000000000";
+pub(crate) const MANAGER: &str = "00000000-0000-4000-8000-100000000000";
 
 /// The servers of one of the compared systems.
 pub(crate) struct System {

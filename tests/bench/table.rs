@@ -170,7 +170,7 @@ pub(crate) fn render(rows: &[Row]) -> String {
 }
 
 /// Aligns the cells, so that the table can be read in a terminal, too.
-fn markdown(mut lines: Vec<Vec<String>>) -> String {
+pub(crate) fn markdown(mut lines: Vec<Vec<String>>) -> String {
     let width = |column: usize| {
         let widths = lines.iter().map(|line| line[column].chars().count());
         widths.max().unwrap_or(0).max(3)
@@ -225,7 +225,7 @@ pub(crate) fn count(things: usize) -> String {
 }
 
 /// Formats a number with two or three significant digits, and commas as thousands separators.
-fn number(value: f64) -> String {
+pub(crate) fn number(value: f64) -> String {
     let decimals = match value.abs() {
         _ if value.fract() == 0.0 => 0,
         size if size >= 100.0 => 0,

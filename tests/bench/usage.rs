@@ -68,6 +68,20 @@ pub(crate) fn peak_memory(pid: u32) -> u64 {
     field(&read(&format!("/proc/{pid}/status")), "VmHWM:") * 1024
 }
 
+/// Sets [`peak_memory`] back to the memory that is in use now.
+pub(crate) fn reset_peak_memory(pid: u32) {
+    let path = format!("/proc/{pid}/clear_refs");
+    fs::write(&path, "5").unwrap_or_else(|e| panic!("{path}: {e}"));
+}
+
+/// Like [`peak_memory`], for a child process that may have exited.
+pub(crate) fn peak_memory_while_running(pid: u32) -> Option<u64> {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    status
+        .contains("VmHWM:")
+        .then(|| field(&status, "VmHWM:") * 1024)
+}
+
 fn read(path: &str) -> String {
     fs::read_to_string(path).unwrap_or_else(|e| panic!("{path}: {e}"))
 }

@@ -114,6 +114,8 @@ impl Http {
 pub struct Connection<S = TcpStream> {
     stream: BufReader<S>,
     host: SocketAddr,
+    /// The header line with the ACL token, or nothing.
+    token_header: Box<str>,
 }
 
 impl Connection {
@@ -145,7 +147,13 @@ impl<S: Read + Write> Connection<S> {
         Self {
             stream: BufReader::new(stream),
             host,
+            token_header: Box::default(),
         }
+    }
+
+    /// Sends this ACL token with all further requests.
+    pub fn set_token(&mut self, secret: &str) {
+        self.token_header = format!("X-Consul-Token: {secret}\r\n").into();
     }
 
     /// Sends one request and reads its answer. The connection cannot be used after an error.
@@ -221,8 +229,9 @@ impl<S: Read + Write> Connection<S> {
         let content_type =
             content_type.map_or_else(String::new, |of| format!("Content-Type: {of}\r\n"));
         let mut message = format!(
-            "{method} {path} HTTP/1.1\r\nHost: {}\r\n{content_type}Content-Length: {}\r\n\r\n",
+            "{method} {path} HTTP/1.1\r\nHost: {}\r\n{}{content_type}Content-Length: {}\r\n\r\n",
             self.host,
+            self.token_header,
             body.len()
         )
         .into_bytes();

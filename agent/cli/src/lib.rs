@@ -98,6 +98,21 @@ pub fn verbs() -> Vec<String> {
         .collect()
 }
 
+/// All commands that can be run, such as `kv get`, including hidden ones.
+pub fn commands() -> Vec<String> {
+    let tree = command::tree(PROGRAM);
+    let mut places = vec![Place::root(&tree)];
+    let mut commands = Vec::new();
+    while let Some(place) = places.pop() {
+        if place.is_group() {
+            places.extend(place.children());
+        } else {
+            commands.push(place.words().join(" "));
+        }
+    }
+    commands
+}
+
 /// Runs a command line, which starts with the program's name, and returns its exit code.
 pub fn main(args: impl IntoIterator<Item = OsString>, binary: &Binary) -> ExitCode {
     let mut args = args.into_iter();
