@@ -18,6 +18,9 @@ const NAMES: [&str; 5] = ["web", "api", "db", "edge", "Web"];
 /// The kinds that form discovery chains. They cause most refusals, so half of the changes are theirs.
 const CHAIN_KINDS: usize = 4;
 
+/// The number of accepted writes between two comparisons.
+const WRITES: usize = 60;
+
 /// A transparent sidecar, which makes the leader turn on retained virtual IPs.
 const SIDECAR: &str = r#"{"Node": "host", "Address": "10.0.0.1", "Service": {"Kind": "connect-proxy", "Service": "web-proxy",
     "Port": 21000, "Proxy": {"DestinationServiceName": "web", "Mode": "transparent"}}}"#;
@@ -45,9 +48,13 @@ fn change_entries(server: Http, mut random: Random, accepted: &Sender<Option<&'s
     }
 }
 
-/// Changes entries through all servers at once while `step` runs, and then until an entry of each kind has been written.
+/// Changes entries through all servers at once while `step` runs, and then for [`WRITES`] writes, whose kinds it returns.
 /// Concurrent changes can pass the leader's check, and still be refused when they are applied.
-fn under_changes(cluster: &mut Cluster, random: &mut Random, step: impl FnOnce(&mut Cluster)) {
+fn under_changes(
+    cluster: &mut Cluster,
+    random: &mut Random,
+    step: impl FnOnce(&mut Cluster),
+) -> Vec<&'static str> {
     thread::scope(|scope| {
         let (sender, accepted) = mpsc::channel();
         for server in cluster.http_clients(&SERVERS) {
@@ -59,17 +66,13 @@ fn under_changes(cluster: &mut Cluster, random: &mut Random, step: impl FnOnce(&
         step(cluster);
 
         accepted.try_iter().for_each(drop);
-        let mut missing = BTreeSet::from(ENTRY_KINDS.map(|(kind, _)| kind));
-        eventually("each kind is written", || {
-            for kind in accepted.try_iter().flatten() {
-                missing.remove(kind);
-            }
-            missing
-                .is_empty()
-                .then_some(())
-                .ok_or(format!("{missing:?}"))
+        let mut kinds = Vec::new();
+        eventually("entries are written", || {
+            kinds.extend(accepted.try_iter().flatten());
+            (kinds.len() >= WRITES).then_some(()).ok_or(kinds.len())
         });
-    });
+        kinds
+    })
 }
 
 /// Compares the hashes that `verify` prints, because servers raise a mismatch alarm only within one release.
@@ -122,19 +125,27 @@ fn servers_of_both_releases_keep_the_same_state_under_writes_of_config_entries()
     }
     cluster.form_at_once();
     cluster["A"].put("/v1/catalog/register", SIDECAR);
-    under_changes(&mut cluster, &mut random, |_| {});
+    let mut kinds = BTreeSet::new();
+    eventually("the previous release has stored each kind", || {
+        kinds.extend(under_changes(&mut cluster, &mut random, |_| {}));
+        let is_complete = kinds.len() == ENTRY_KINDS.len();
+        is_complete.then_some(()).ok_or(format!("only {kinds:?}"))
+    });
 
-    // A is upgraded first and C last, so each release leads once in each mixed cluster.
-    for upgraded in SERVERS {
+    // Each release leads once in each mixed cluster, because a leader proposes only the changes that its own release accepts.
+    for (upgraded, leader) in [
+        (Some("A"), "A"),
+        (None, "C"),
+        (Some("B"), "B"),
+        (None, "C"),
+        (Some("C"), "C"),
+    ] {
         under_changes(&mut cluster, &mut random, |cluster| {
-            replace_servers(cluster, &[upgraded], &binary("agent"));
-        });
-        for leader in ["A", "C"] {
+            replace_servers(cluster, upgraded.as_slice(), &binary("agent"));
             cluster.make_leader(leader, &SERVERS);
-            under_changes(&mut cluster, &mut random, |_| {});
-            assert_same_hash(&cluster[leader]);
-            wait_for_same_answers(&cluster);
-            assert_no_alarms(&cluster);
-        }
+        });
+        assert_same_hash(&cluster[leader]);
+        wait_for_same_answers(&cluster);
+        assert_no_alarms(&cluster);
     }
 }
