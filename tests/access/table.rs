@@ -22,7 +22,7 @@
 use std::sync::LazyLock;
 
 use agent::http::{Endpoint, Permission, endpoint_of, endpoints};
-use agent_state::entries::kind_names;
+use agent_state::entries::Kind as EntryKind;
 
 pub(crate) static OBJECTS: LazyLock<Vec<Line>> =
     LazyLock::new(|| parse(include_str!("objects.txt")));
@@ -163,10 +163,15 @@ fn parse(table: &str) -> Vec<Line> {
         };
         line.add_parameters_of_endpoint();
         if line.template.contains("$kind") {
-            lines.extend(kind_names().map(|kind| Line {
-                template: line.template.replace("$kind", kind),
-                ..line.clone()
-            }));
+            lines.extend(
+                EntryKind::ALL
+                    .iter()
+                    .map(|kind| kind.as_str())
+                    .map(|kind| Line {
+                        template: line.template.replace("$kind", kind),
+                        ..line.clone()
+                    }),
+            );
         } else {
             lines.push(line);
         }
@@ -226,7 +231,11 @@ fn requests_need_the_permission_in_the_row_of_their_endpoint() {
 #[test]
 fn every_config_entry_kind_has_an_object_in_the_access_test() {
     // Skip `bound-api-gateway`, which only the leader writes.
-    for kind in kind_names().filter(|kind| *kind != "bound-api-gateway") {
+    for kind in EntryKind::ALL
+        .iter()
+        .map(|kind| kind.as_str())
+        .filter(|kind| *kind != "bound-api-gateway")
+    {
         let start = format!(r#"/v1/config {{"Kind":"{kind}""#);
         assert!(
             OBJECTS.iter().any(|line| line.template.starts_with(&start)),

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use agent_state::entries::kind_names;
+use agent_state::entries::Kind as EntryKind;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tests::{AddressBlock, Agent, DEADLINE, Random, eventually};
@@ -248,7 +248,9 @@ impl World {
         let local = "agent/services agent/checks";
         let stored = "kv/?recurse history/kv/ruby?recurse internal/ui/nodes session/list query event/list acl/auth-methods acl/binding-rules \
                       operator/autopilot/configuration connect/ca/configuration coordinate/nodes";
-        let entries: Vec<_> = kind_names()
+        let entries: Vec<_> = EntryKind::ALL
+            .iter()
+            .map(|kind| kind.as_str())
             .filter(|kind| *kind != "bound-api-gateway")
             .map(|kind| format!("config/{kind}"))
             .collect();

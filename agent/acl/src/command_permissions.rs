@@ -4,17 +4,16 @@
 #![deny(clippy::wildcard_enum_match_arm)]
 
 use std::borrow::Cow;
-use std::sync::Arc;
 
 use super::{
     Access, Denied, Permissions, ResolvedToken, Resource, RowUses, UnfilteredOutcome,
     config_entry_permissions,
 };
-use agent_state::entries::{self, ConfigEntry, intentions};
+use agent_state::entries::{ConfigEntry, intentions};
 use agent_state::{
     AclCommand, CatalogVerb, Command, ConfigEntryCommand, Deregister, KvCommand, KvOp, KvRead,
     Outcome, PreparedQueryCommand, RevisedTable, RevisionCommand, RowVersion, Scope, Session,
-    Stamped, Store, TxnError, TxnOp, Undo, VirtualIpCommand, queries,
+    Stamped, Store, TxnError, TxnOp, Undo, VirtualIpCommand,
 };
 
 use Access::{Read, Write};
@@ -216,7 +215,8 @@ impl ResolvedToken {
             ConfigEntryCommand::Set { entry, .. } => {
                 self.check_entry_name(store, &entry.kind, &entry.name)?;
                 // Routing requests to a service needs read access to that service.
-                entries::destinations(entry)
+                entry
+                    .destinations()
                     .iter()
                     .try_for_each(|service| self.need(Resource::Service, service, Read))?;
                 self.check_intention_ids(store, entry)
@@ -230,20 +230,12 @@ impl ResolvedToken {
     /// Checks the intention IDs in an entry. Reusing the ID of another destination's intention needs write access to that
     /// destination, because the other intention could no longer be looked up by its ID.
     fn check_intention_ids(&self, store: &Store, entry: &ConfigEntry) -> Result<(), Denied> {
-        let new = intentions::all(&[Arc::new(entry.clone())]);
-        if new.iter().all(|intention| intention.id().is_empty()) {
-            return Ok(());
-        }
-
-        let known = store.read(&queries::entries(intentions::KIND.to_owned()));
-        let known = intentions::all(&known);
-        let mut taken = known.iter().filter(|old| {
-            !old.id().is_empty()
-                && !old.destination.eq_ignore_ascii_case(&entry.name)
-                && new.iter().any(|intention| intention.id() == old.id())
-        });
-        taken
-            .try_for_each(|old| self.need_owner((Resource::Intention, &old.destination), "", Write))
+        let ids = intentions::of(entry)
+            .map(|intention| intention.id())
+            .filter(|id| !id.is_empty());
+        ids.flat_map(|id| intentions::with_id(store.entries(), id))
+            .filter(|owner| !owner.name.eq_ignore_ascii_case(&entry.name))
+            .try_for_each(|owner| self.need_owner((Resource::Intention, &owner.name), "", Write))
     }
 
     /// The denied operations of a transaction.

@@ -1,13 +1,14 @@
 //! The permissions that reading and writing config entries needs, by kind.
 
 use super::{Access, Denied, ResolvedToken, Resource};
-
-const JWT_PROVIDER: &str = "jwt-provider";
+use agent_state::entries::Kind;
 
 /// The rules that apply to a kind of config entry.
 enum EntryScope {
     /// `service` rules for the entry's name.
     Service,
+    /// Reading needs a `service` rule for the entry's name. Writing needs `mesh:write`, because a gateway affects the whole mesh.
+    Gateway,
     /// `service` intention rules for the entry's name.
     Intention,
     /// Writing needs `mesh:write`; reading needs no permission.
@@ -20,36 +21,35 @@ enum EntryScope {
 
 /// The rules that apply to a kind of config entry. Unknown kinds need `operator` permissions.
 fn scope(kind: &str) -> EntryScope {
+    let Ok(kind) = kind.parse() else {
+        return EntryScope::Operator;
+    };
     match kind {
-        "service-defaults"
-        | "service-router"
-        | "service-splitter"
-        | "service-resolver"
-        | "ingress-gateway"
-        | "terminating-gateway"
-        | "api-gateway"
-        | "bound-api-gateway" => EntryScope::Service,
-        "service-intentions" => EntryScope::Intention,
-        "proxy-defaults" | "mesh" => EntryScope::Shared,
-        "exported-services"
-        | "http-route"
-        | "tcp-route"
-        | "inline-certificate"
-        | "file-system-certificate"
-        | JWT_PROVIDER => EntryScope::Mesh,
-        _ => EntryScope::Operator,
+        Kind::ServiceDefaults
+        | Kind::ServiceRouter
+        | Kind::ServiceSplitter
+        | Kind::ServiceResolver => EntryScope::Service,
+        Kind::IngressGateway
+        | Kind::TerminatingGateway
+        | Kind::ApiGateway
+        | Kind::BoundApiGateway => EntryScope::Gateway,
+        Kind::ServiceIntentions => EntryScope::Intention,
+        Kind::ProxyDefaults | Kind::Mesh => EntryScope::Shared,
+        Kind::ExportedServices
+        | Kind::HttpRoute
+        | Kind::TcpRoute
+        | Kind::InlineCertificate
+        | Kind::FileSystemCertificate
+        | Kind::JwtProvider => EntryScope::Mesh,
+        Kind::RequestLimit | Kind::RateLimit => EntryScope::Operator,
     }
 }
 
 fn resource(kind: &str, access: Access) -> Option<Resource> {
     Some(match scope(kind) {
-        // Writing a gateway's entry needs `mesh:write`, because a gateway affects the whole mesh.
-        EntryScope::Service if access == Access::Write && kind.ends_with("-gateway") => {
-            Resource::Mesh
-        }
-        EntryScope::Service => Resource::Service,
+        EntryScope::Gateway | EntryScope::Shared if access == Access::Write => Resource::Mesh,
+        EntryScope::Service | EntryScope::Gateway => Resource::Service,
         EntryScope::Intention => Resource::Intention,
-        EntryScope::Shared if access == Access::Write => Resource::Mesh,
         EntryScope::Shared => return None,
         EntryScope::Mesh => Resource::Mesh,
         EntryScope::Operator => Resource::Operator,
@@ -59,7 +59,7 @@ fn resource(kind: &str, access: Access) -> Option<Resource> {
 /// Whether the token has this access to an entry.
 pub(super) fn may(holder: &ResolvedToken, kind: &str, name: &str, access: Access) -> bool {
     // As in Consul, sidecars read the providers with the token of their service.
-    let is_read_by_sidecars = kind == JWT_PROVIDER && access == Access::Read;
+    let is_read_by_sidecars = *kind == Kind::JwtProvider && access == Access::Read;
     is_read_by_sidecars && holder.may_any(Resource::Service, Access::Write)
         || resource(kind, access).is_none_or(|resource| holder.may(resource, name, access))
 }
@@ -101,11 +101,10 @@ pub(super) fn need_write_ignoring_case(
 mod tests {
     use super::*;
     use crate::{DefaultPolicy, TokenRules};
-    use agent_state::entries;
 
     #[test]
     fn only_rate_limit_config_entries_fall_under_the_operator_scope() {
-        for kind in entries::kind_names() {
+        for kind in Kind::ALL.iter().map(|kind| kind.as_str()) {
             let is_operators = matches!(scope(kind), EntryScope::Operator);
             assert_eq!(
                 is_operators,

@@ -102,6 +102,8 @@ impl ResolvedToken {
             GraphQuery::Topology(request) => &request.service,
             GraphQuery::Gateway { gateway } | GraphQuery::Intentions { gateway } => gateway,
             GraphQuery::Connection { destination, .. } => destination,
+            // The answer is filtered.
+            GraphQuery::Intention { .. } => return Ok(()),
             GraphQuery::Matching { services, .. } => {
                 let mut services = services.iter();
                 return services.try_for_each(|name| self.need(Resource::Intention, name, Read));

@@ -254,10 +254,11 @@ impl RowUses {
         let (kind, name, stays) = match step {
             ConfigEntryCommand::Set { entry, .. } => {
                 let old = store.entry(&entry.kind, &entry.name);
-                let stored = intentions::all(old.cloned().map(Arc::new).as_slice());
-                let stored: BTreeSet<_> = stored.iter().map(intentions::Intention::id).collect();
-                let all = intentions::all(&[Arc::from(entry.clone())]);
-                for intention in all.iter().filter(|intention| !intention.id().is_empty()) {
+                let stored = old.into_iter().flat_map(intentions::of);
+                let stored: BTreeSet<_> = stored.map(|intention| intention.id()).collect();
+                for intention in
+                    intentions::of(entry).filter(|intention| !intention.id().is_empty())
+                {
                     let id = intention.id();
                     let row_use = if stored.contains(id) {
                         KeepsOwner

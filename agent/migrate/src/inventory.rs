@@ -7,6 +7,7 @@ use serde_json::{Map, Value, json};
 
 use crate::Kind;
 use crate::object::{Inventory, LINKS, Object, text};
+use agent_entries::Kind as EntryKind;
 
 /// Accessor id of the anonymous token, which every cluster has, and which requests without a token use.
 pub(crate) const ANONYMOUS: &str = "00000000-0000-0000-0000-000000000002";
@@ -19,7 +20,7 @@ const COMPUTED: [&str; 5] = ["CreateIndex", "ModifyIndex", "Hash", "CreateTime",
 /// Config entries that Consul writes itself, from gateways and routes.
 const BOUND_GATEWAY: &str = "bound-api-gateway";
 /// The kind of config entry that has the intentions.
-const INTENTIONS: &str = "service-intentions";
+const INTENTIONS: &str = EntryKind::ServiceIntentions.as_str();
 
 /// Minimum remaining lifetime of a token that is copied. A new token must be valid for at least a minute; the rest allows for
 /// clock skew.
@@ -362,13 +363,14 @@ pub(crate) fn intentions_as_entries(intentions: &[Value]) -> Vec<Value> {
 /// The write order that Consul's validation across entries requires: protocols must be set before the entries that depend on
 /// them.
 fn config_stage(kind: &str) -> u8 {
-    match kind {
-        "proxy-defaults" | "mesh" => 0,
-        "service-defaults" | "jwt-provider" | "inline-certificate" | "file-system-certificate" => 1,
-        "service-resolver" => 2,
-        "service-splitter" => 3,
-        "service-router" => 4,
-        "ingress-gateway" | "terminating-gateway" | "api-gateway" => 5,
+    match kind.parse() {
+        Ok(EntryKind::ProxyDefaults | EntryKind::Mesh) => 0,
+        Ok(EntryKind::ServiceDefaults | EntryKind::JwtProvider) => 1,
+        Ok(EntryKind::InlineCertificate | EntryKind::FileSystemCertificate) => 1,
+        Ok(EntryKind::ServiceResolver) => 2,
+        Ok(EntryKind::ServiceSplitter) => 3,
+        Ok(EntryKind::ServiceRouter) => 4,
+        Ok(EntryKind::IngressGateway | EntryKind::TerminatingGateway | EntryKind::ApiGateway) => 5,
         _ => 6,
     }
 }

@@ -303,7 +303,7 @@ mod tests {
         Arc::new(ConfigEntry {
             kind: kind.to_owned(),
             name: name.to_owned(),
-            json: json.to_owned(),
+            json: json.into(),
             ..ConfigEntry::default()
         })
     }
@@ -328,7 +328,7 @@ mod tests {
             .into_iter()
             .map(|step| match step {
                 ConfigEntryCommand::Set { entry, cas: None } => {
-                    format!("set {} {}", entry.name, entry.json)
+                    format!("set {} {}", entry.name, &*entry.json)
                 }
                 ConfigEntryCommand::Delete {
                     name, cas: None, ..

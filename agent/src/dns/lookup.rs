@@ -15,7 +15,9 @@ use crate::node::Node;
 use crate::rpc;
 use agent_env::{Env, Random as _, SeededRandom};
 use agent_state::ServiceHealth;
-use agent_state::entries::gateways::{API, GatewayService};
+use agent_state::entries::Kind;
+use agent_state::entries::gateways::GatewayService;
+use agent_state::name::fold;
 use agent_state::queries::{self, AddressOwners, TypedQuery};
 use agent_types::Secret;
 
@@ -158,19 +160,23 @@ impl Lookup {
 
     /// The healthy instances of the API gateways that have a route to a service, in random order.
     async fn api_gateways(&self, service: &str) -> Result<Vec<ServiceHealth>, rpc::Error> {
-        let gateways = self.read(queries::entries(API.to_owned())).await?.answer;
+        let gateways = self
+            .read(queries::entries(Kind::ApiGateway.into()))
+            .await?
+            .answer;
         let mut instances = Vec::new();
         for entry in gateways {
             let gateway = entry.name.clone();
             let rows = self.read(queries::gateway_services(gateway)).await?.answer;
-            let is_route =
-                |row: &GatewayService| row.kind == API && row.service.to_lowercase() == service;
+            let is_route = |row: &GatewayService| {
+                row.kind == Kind::ApiGateway && fold(&row.service) == service
+            };
             if rows.iter().any(is_route) {
                 instances.extend(self.instances(instances_of(&entry.name, None)).await?.0);
             }
         }
         // A service of another kind may have the same name.
-        instances.retain(|instance| instance.service.kind == API);
+        instances.retain(|instance| instance.service.kind == Kind::ApiGateway);
         self.shuffle(&mut instances);
         Ok(instances)
     }

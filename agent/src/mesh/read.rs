@@ -12,13 +12,14 @@ use crate::ca::{self, spiffe};
 use crate::node::{Error, LeafWatch, Node, ReadOptions, Reply};
 use agent_acl::{Access, ResolvedToken, Resource};
 use agent_env::with_jitter;
-use agent_state::entries::binding::{HTTP_ROUTE, TCP_ROUTE};
+use agent_state::entries::Kind;
+use agent_state::entries::chain::Chain;
 use agent_state::entries::intentions::End;
 use agent_state::filter::{Filter, schema};
 use agent_state::queries::{self, FromAnswer, TypedQuery};
 use agent_state::views::HealthView;
-use agent_state::{Answer, CaRoots, ConfigEntry, Query, Service, ServiceHealth, entries};
-use agent_xds::{Chain, Fact, Instances, Need, Selection, Source};
+use agent_state::{Answer, CaRoots, ConfigEntry, Query, Service, ServiceHealth};
+use agent_xds::{Fact, Instances, Need, Selection, Source};
 
 /// Maximum wait time of a blocking query, before jitter. It is short because a server that has lost contact with the leader
 /// reports that only on the next query.
@@ -160,9 +161,11 @@ impl Topic {
             Need::Instances(_) | Need::Services { .. } | Need::GatewayServices(_) => {
                 token.sees_catalog()
             }
-            Need::Entries(HTTP_ROUTE | TCP_ROUTE) => token.may(Resource::Mesh, "", Access::Read),
+            Need::Entries(Kind::HttpRoute | Kind::TcpRoute) => {
+                token.may(Resource::Mesh, "", Access::Read)
+            }
             Need::Entries(_) => false,
-            Need::Entry { kind, name } => may_run(entry(kind, name).into()),
+            Need::Entry { kind, name } => may_run(entry(*kind, name).into()),
             Need::IntentionsTo(service) => may_run(intentions(End::Destination, service).into()),
             Need::IntentionsFrom(service) => may_run(intentions(End::Source, service).into()),
             Need::Chain(request) => may_run(queries::chain(request.clone()).into()),
@@ -295,21 +298,21 @@ impl Reader {
                 }
             }
             Need::Entry { kind, name } => {
-                let found = blocking.next(node, entry(kind, name)).await?;
-                Fact::Entries(found.iter().map(|entry| entries::body(entry)).collect())
+                let found = blocking.next(node, entry(*kind, name)).await?;
+                Fact::entries(found.as_slice())
             }
             Need::Entries(kind) => {
                 let found = blocking
-                    .next(node, queries::entries((*kind).to_owned()))
+                    .next(node, queries::entries((*kind).into()))
                     .await?;
-                entries_of(kind, &found, blocking.visibility)
+                entries_of(*kind, &found, blocking.visibility)
             }
-            Need::IntentionsTo(service) => intentions_of(
+            Need::IntentionsTo(service) => Fact::entries(
                 &blocking
                     .next(node, intentions(End::Destination, service))
                     .await?,
             ),
-            Need::IntentionsFrom(service) => intentions_of(
+            Need::IntentionsFrom(service) => Fact::entries(
                 &blocking
                     .next(node, intentions(End::Source, service))
                     .await?,
@@ -356,36 +359,26 @@ impl Reader {
     }
 }
 
-fn entry(kind: &str, name: &str) -> TypedQuery<Option<Arc<ConfigEntry>>> {
-    queries::entry(kind.to_owned(), name.to_owned())
+fn entry(kind: Kind, name: &str) -> TypedQuery<Option<Arc<ConfigEntry>>> {
+    queries::entry(kind.into(), name.to_owned())
 }
 
 fn intentions(end: End, service: &str) -> TypedQuery<Vec<Arc<ConfigEntry>>> {
     queries::matching_intentions(end, vec![service.to_owned()])
 }
 
-fn entries_of(kind: &str, found: &[Arc<ConfigEntry>], visibility: Visibility) -> Fact {
+fn entries_of(kind: Kind, found: &[Arc<ConfigEntry>], visibility: Visibility) -> Fact {
     if visibility != Visibility::All {
         return Fact::Unavailable(format!(
             "cannot read the {kind} entries: give the token the permission mesh:read"
         ));
     }
-    // Include `CreateIndex`, because the age of a route determines its precedence.
-    let with_age = found.iter().map(|entry| {
-        let mut fields = entries::body(entry);
-        fields["CreateIndex"] = entry.create_index.into();
-        fields
-    });
-    Fact::Entries(with_age.collect())
-}
-
-fn intentions_of(found: &[Arc<ConfigEntry>]) -> Fact {
-    Fact::intentions(found.iter().map(|entry| entries::body(entry)))
+    Fact::entries(found)
 }
 
 fn chain_of(upstream: &str, json: Result<String, String>) -> Fact {
     match json.and_then(|json| Chain::parse(&json).map_err(|error| error.to_string())) {
-        Ok(chain) => Fact::Chain(chain),
+        Ok(chain) => Fact::Chain(Box::new(chain)),
         Err(why) => Fact::Unavailable(format!("the upstream {upstream:?} is left out: {why}")),
     }
 }

@@ -5,11 +5,10 @@
 //! answers a [`Query`] from one version of the tables. The functions in [`queries`] give each query the type of its result.
 
 pub mod encoding;
-pub mod entries;
-pub mod filter;
-pub mod name;
 pub mod queries;
 mod store;
 pub mod views;
 
+pub use agent_entries::{self as entries, name};
+pub use agent_filter as filter;
 pub use store::*;

@@ -177,6 +177,8 @@ queries! {
     /// The intentions that apply to services as sources or as destinations.
     matching_intentions(end: End, services: Vec<String>) -> Vec<Arc<ConfigEntry>> =
         Query::Graph(GraphQuery::Matching { end, services });
+    /// The entries that have an intention with this ID.
+    intention(id: String) -> Vec<Arc<ConfigEntry>> = Query::Graph(GraphQuery::Intention { id });
     /// The decision of the intentions on a connection; `None` if no intention applies.
     connection_decision(source: String, destination: String) -> Option<Decision> =
         Query::Graph(GraphQuery::Connection { source, destination });

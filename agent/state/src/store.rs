@@ -60,6 +60,7 @@ mod writes;
 mod tests;
 
 pub use crate::entries::ConfigEntry;
+use crate::entries::EntrySet;
 pub use acl::{
     ANONYMOUS_ACCESSOR, ANONYMOUS_SECRET, Acl, AclAnswer, AclBindingRule, AclCommand, AclGrants,
     AclMethod, AclNames, AclPolicy, AclQuery, AclRole, AclToken, GLOBAL_MANAGEMENT,
@@ -70,8 +71,9 @@ pub use ca::{CaCommand, CaConfig, CaRoot, CaRoots, HIDDEN};
 pub use canonical::{ACL_TABLE, CANONICAL_VERSION};
 pub use catalog::{
     CatalogOverview, CatalogSummary, CatalogUsage, Check, CheckStatus, Mesh, Node, NodeInfo,
-    PREFETCH_ROWS, Prefetch, RegisteredProxy, SERF_HEALTH, SERVERS_SERVICE, Service,
-    ServiceAddress, ServiceHealth, ServiceNode, ServicesOfNode, SmallMap, Weights, prefetch,
+    PREFETCH_ROWS, Prefetch, ProxyMode, ProxyOutline, RegisteredProxy, SERF_HEALTH,
+    SERVERS_SERVICE, Service, ServiceAddress, ServiceHealth, ServiceNode, ServicesOfNode, SmallMap,
+    Weights, prefetch,
 };
 pub use clone::CloneOrigin;
 pub use command::{
@@ -369,7 +371,12 @@ impl Store {
 
     /// Finds a config entry.
     pub fn entry(&self, kind: &str, name: &str) -> Option<&ConfigEntry> {
-        self.tables.entries.find(kind, name).map(|entry| &**entry)
+        self.entries().row(kind, name).map(|entry| &**entry)
+    }
+
+    /// All config entries.
+    pub fn entries(&self) -> &EntrySet {
+        &self.tables.entries.rows
     }
 
     /// The configuration of the certificate authority, with its private key; `None` if there is none.
@@ -798,11 +805,8 @@ impl Tables {
             Query::PreparedQuery { id_or_name } => {
                 Answer::PreparedQuery(self.prepared.find(id_or_name))
             }
-            Query::Entries { kind } => self.entries.answer(kind, self.entries.of_kind(kind)),
-            Query::Entry { kind, name } => {
-                let found = self.entries.find(kind, name).into_iter().cloned();
-                self.entries.answer(kind, found.collect())
-            }
+            Query::Entries { kind } => self.entries.list(kind),
+            Query::Entry { kind, name } => self.entries.get(kind, name),
             Query::Chain(_)
             | Query::GatewayServices { .. }
             | Query::IngressHealth { .. }

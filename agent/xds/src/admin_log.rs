@@ -2,6 +2,11 @@
 
 use serde_json::{Value, json};
 
+use crate::parts::log_format;
+use crate::values::non_empty;
+use agent_state::entries::lenient;
+use agent_state::entries::model::AccessLogs;
+
 /// Why the access logger cannot be built.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -13,18 +18,19 @@ pub enum Error {
 /// Builds the access logger from `AccessLogs` if they are enabled, and otherwise a logger that writes to `path`. Settings that
 /// Envoy may reject are ignored, because they would prevent Envoy from starting.
 pub fn logger(logs: &Value, path: Option<&str>) -> Result<Option<Value>, Error> {
-    if logs["Enabled"] != true || crate::access_log_problem(logs).is_some() {
+    let logs: AccessLogs = lenient::read(logs.clone()).0;
+    if !logs.enabled || log_format::problem(&logs).is_some() {
         return Ok(path.map(|path| file(json!({"path": path}))));
     }
 
-    let format = format(logs)?;
+    let format = format(&logs)?;
     let stream = |name: &str, message: &str| {
         let message = format!("envoy.extensions.access_loggers.stream.v3.{message}");
         extension(name, &message, json!({"log_format": format}))
     };
-    Ok(Some(match logs["Type"].as_str() {
-        Some("file") => file(json!({"path": logs["Path"], "log_format": format})),
-        Some("stderr") => stream("envoy.access_loggers.stderr", "StderrAccessLog"),
+    Ok(Some(match logs.r#type.as_str() {
+        "file" => file(json!({"path": logs.path, "log_format": format})),
+        "stderr" => stream("envoy.access_loggers.stderr", "StderrAccessLog"),
         _ => stream("envoy.access_loggers.stdout", "StdoutAccessLog"),
     }))
 }
@@ -42,14 +48,13 @@ fn file(fields: Value) -> Value {
     extension("envoy.access_loggers.file", message, fields)
 }
 
-fn format(logs: &Value) -> Result<Value, Error> {
-    let given = |field: &str| logs[field].as_str().filter(|text| !text.is_empty());
-    if let Some(text) = given("JSONFormat") {
+fn format(logs: &AccessLogs) -> Result<Value, Error> {
+    if let Some(text) = non_empty(&logs.json_format) {
         let fields: serde_json::Map<String, Value> =
             serde_json::from_str(text).map_err(Error::JsonFormat)?;
         return Ok(json!({"json_format": fields}));
     }
-    if let Some(text) = given("TextFormat") {
+    if let Some(text) = non_empty(&logs.text_format) {
         let line = format!("{}\n", text.strip_suffix('\n').unwrap_or(text));
         return Ok(json!({"text_format_source": {"inline_string": line}}));
     }

@@ -10,9 +10,12 @@ use crate::assignment::Assignment;
 use crate::encode::{Draft, Encoder, Kind, Resource};
 use crate::facts::{Fact, Facts, Need, View};
 use crate::fields::Fields as _;
-use crate::model::{ExposedPath, Mesh, Proxy, Read as _, Settings};
+use crate::parts::tls_settings::Tls;
 use crate::proxies;
+use crate::registration::{Proxy, Settings};
 use crate::subsets::Subsets;
+use agent_state::entries::Kind::{ApiGateway, IngressGateway, TerminatingGateway};
+use agent_state::entries::model::{ExposedPath, Mesh};
 use agent_state::entries::{central_config, chain};
 use agent_state::{Service, topology};
 
@@ -78,13 +81,14 @@ pub(crate) struct Builder<'a> {
 
 /// The service that a proxy acts as. The proxy's token needs write access to it. `None` if the service is not a proxy.
 pub fn identity(service: &Service) -> Option<&str> {
-    match service.kind.as_str() {
-        "connect-proxy" => Some(&service.mesh.as_ref()?.destination),
-        "ingress-gateway" | "terminating-gateway" | "mesh-gateway" | "api-gateway" => {
-            Some(&service.service)
-        }
-        _ => None,
+    let kind = &service.kind;
+    if kind == "connect-proxy" {
+        return Some(&service.mesh.as_ref()?.destination);
     }
+    let has_entry = [IngressGateway, TerminatingGateway, ApiGateway]
+        .iter()
+        .any(|gateway| kind == gateway);
+    (has_entry || kind == "mesh-gateway").then_some(&service.service)
 }
 
 impl Config {
@@ -112,8 +116,9 @@ impl Config {
         view: &View<'_>,
         encoder: &Encoder,
     ) -> Option<Self> {
-        let proxy = merged(service, &topology::proxy(service), agent, view);
-        let mesh = view.entry::<Mesh>("mesh").unwrap_or_default();
+        let proxy = merged(service, topology::proxy(service), agent, view);
+        let unset = Mesh::default();
+        let mesh = view.only().unwrap_or(&unset);
         let roots = view.get(Need::Roots);
         if !view.is_complete() {
             return None;
@@ -131,7 +136,7 @@ impl Config {
             agent,
             service,
             proxy: &proxy,
-            mesh: &mesh,
+            mesh,
             trust_domain,
             roots: certificates,
             recent_subsets,
@@ -139,8 +144,8 @@ impl Config {
             drafts: BTreeMap::new(),
             assignments: BTreeMap::new(),
         };
-        builder.check_tls(&mesh.tls.incoming);
-        builder.check_tls(&mesh.tls.outgoing);
+        builder.check_tls(&Tls::of_mesh(&mesh.tls.incoming));
+        builder.check_tls(&Tls::of_mesh(&mesh.tls.outgoing));
         proxies::build(&mut builder)?;
         if !view.is_complete() {
             return None;
@@ -180,12 +185,12 @@ impl Config {
 }
 
 /// The `Proxy` of a registration, merged with central configuration if the agent has that enabled.
-pub(crate) fn merged(service: &Service, proxy: &Value, agent: &Agent, view: &View<'_>) -> Proxy {
+pub(crate) fn merged(service: &Service, proxy: Value, agent: &Agent, view: &View<'_>) -> Proxy {
     match identity(service) {
         Some(name) if agent.uses_central_config => {
-            Proxy::from_json(&central_config::merged(name, proxy, view))
+            Proxy::read(central_config::merged(name, proxy, view))
         }
-        _ => Proxy::from_json(proxy),
+        _ => Proxy::read(proxy),
     }
 }
 

@@ -2,14 +2,14 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
-
-use serde_json::Value;
+use std::sync::Arc;
 
 use crate::instances::{Instances, Selection};
-use crate::model::{Chain, Entry, Read, ServiceIntentions};
 use agent_state::ServiceGroup;
-use agent_state::entries::chain::{ChainRequest, EntryLookup};
+use agent_state::entries::chain::{Chain, ChainRequest};
 use agent_state::entries::gateways::GatewayService;
+use agent_state::entries::model::ServiceIntentions;
+use agent_state::entries::{ConfigEntry, EntryLookup, Kind, OfKind};
 
 /// A query for part of the state. Its result is a [`Fact`].
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -26,15 +26,15 @@ pub enum Need {
     /// Requests [`Fact::Entries`] with at most one entry.
     Entry {
         /// The kind of the entry.
-        kind: &'static str,
+        kind: Kind,
         /// The name of the entry.
         name: String,
     },
     /// Requests all [`Fact::Entries`] of this kind.
-    Entries(&'static str),
-    /// Requests the [`Fact::Intentions`] that have this destination.
+    Entries(Kind),
+    /// Requests the [`Fact::Entries`] with the intentions that have this destination.
     IntentionsTo(String),
-    /// Requests the [`Fact::Intentions`] that have this source.
+    /// Requests the [`Fact::Entries`] with the intentions that have this source.
     IntentionsFrom(String),
     /// Requests [`Fact::Chain`].
     Chain(ChainRequest),
@@ -53,7 +53,8 @@ pub enum Need {
     Datacenters,
 }
 
-/// The result of a [`Need`]. It contains no Raft indexes, so that equal facts mean equal resources.
+/// The result of a [`Need`]. It contains no Raft index that resources do not depend on, so that a write without effect rebuilds
+/// nothing.
 #[derive(Debug, PartialEq)]
 pub enum Fact {
     /// The CA of the mesh.
@@ -70,12 +71,10 @@ pub enum Fact {
         /// The private key in PEM.
         private_key: String,
     },
-    /// Config entries in their stored form, which is needed for merging central configuration and for binding routes.
-    Entries(Vec<Value>),
-    /// Intentions, by destination.
-    Intentions(Vec<ServiceIntentions>),
+    /// Config entries. See [`Fact::entries`].
+    Entries(Vec<ConfigEntry>),
     /// A discovery chain.
-    Chain(Chain),
+    Chain(Box<Chain>),
     /// Instances with their health.
     Instances(Instances),
     /// The services that a gateway exposes.
@@ -87,9 +86,13 @@ pub enum Fact {
 }
 
 impl Fact {
-    /// The intentions of `service-intentions` entries.
-    pub fn intentions(entries: impl Iterator<Item = Value>) -> Self {
-        Self::Intentions(entries.map(|entry| Read::from_json(&entry)).collect())
+    /// These config entries, without their `modify_index`. They keep their `create_index`, which orders routes.
+    pub fn entries(entries: &[Arc<ConfigEntry>]) -> Self {
+        let without_index = |entry: &Arc<ConfigEntry>| ConfigEntry {
+            modify_index: 0,
+            ..ConfigEntry::clone(entry)
+        };
+        Self::Entries(entries.iter().map(without_index).collect())
     }
 
     /// Whether replacing this fact with `new` requires rebuilding the configuration, rather than only updating endpoints.
@@ -156,30 +159,34 @@ impl<'a> View<'a> {
     }
 
     /// Config entries; `None` if they cannot be read.
-    pub(crate) fn entries(&self, need: Need) -> Option<&'a [Value]> {
+    pub(crate) fn entries(&self, need: Need) -> Option<&'a [ConfigEntry]> {
         match self.get(need)? {
             Fact::Entries(entries) => Some(entries),
             _ => None,
         }
     }
 
-    /// Intentions; `None` if they cannot be read.
-    pub(crate) fn intentions(&self, need: Need) -> Option<&'a [ServiceIntentions]> {
-        match self.get(need)? {
-            Fact::Intentions(intentions) => Some(intentions),
-            _ => None,
-        }
+    /// Intentions, by the name of their destination; `None` if they cannot be read.
+    pub(crate) fn intentions(&self, need: Need) -> Option<Vec<(&'a str, &'a ServiceIntentions)>> {
+        let entries = self.entries(need)?.iter();
+        entries
+            .map(|entry| Some((entry.name.as_str(), entry.get()?)))
+            .collect()
     }
 
-    pub(crate) fn entry<T: Entry>(&self, name: &str) -> Option<T> {
-        T::read(self.stored(T::KIND, name))
+    /// The fields of a config entry.
+    pub(crate) fn entry<T: OfKind>(&self, name: &str) -> Option<&'a T> {
+        self.stored(T::KIND, name)?.get()
     }
 
-    /// A config entry as it is stored; null if there is none.
-    pub(crate) fn stored(&self, kind: &'static str, name: &str) -> &'a Value {
+    /// The fields of the only config entry of a kind.
+    pub(crate) fn only<T: OfKind>(&self) -> Option<&'a T> {
+        self.entry(T::KIND.fixed_name()?)
+    }
+
+    pub(crate) fn stored(&self, kind: Kind, name: &str) -> Option<&'a ConfigEntry> {
         let name = name.to_lowercase();
-        let found = self.entries(Need::Entry { kind, name });
-        found.and_then(<[Value]>::first).unwrap_or(&Value::Null)
+        self.entries(Need::Entry { kind, name })?.first()
     }
 
     pub(crate) fn chain(&self, request: ChainRequest) -> Option<&'a Chain> {
@@ -218,13 +225,7 @@ impl<'a> View<'a> {
 
 /// Provides `proxy-defaults` and `service-defaults` for the merge with central configuration.
 impl EntryLookup for View<'_> {
-    fn find(&self, kind: &str, name: &str) -> Option<Value> {
-        let kinds = ["proxy-defaults", "service-defaults"];
-        let kind = kinds.into_iter().find(|known| *known == kind)?;
-        Some(self.stored(kind, name).clone()).filter(Value::is_object)
-    }
-
-    fn of_kind(&self, _: &str) -> Vec<Value> {
-        Vec::new()
+    fn find(&self, kind: Kind, name: &str) -> Option<&ConfigEntry> {
+        self.stored(kind, name)
     }
 }

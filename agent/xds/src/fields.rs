@@ -21,8 +21,7 @@ impl Fields for Value {
 }
 
 /// A duration in the JSON form of protobuf.
-pub(crate) fn seconds(duration: impl Into<Duration>) -> String {
-    let duration = duration.into();
+pub(crate) fn seconds(duration: Duration) -> String {
     format!("{}.{:09}s", duration.as_secs(), duration.subsec_nanos())
 }
 

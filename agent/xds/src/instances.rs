@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use crate::model::{Proxy, Read as _};
-use agent_state::{CheckStatus, ServiceHealth, topology};
+use crate::registration::Proxy;
+use agent_state::entries::Kind;
+use agent_state::{CheckStatus, ServiceHealth};
 
 /// The tagged address under which consul-k8s registers the ClusterIP of a Service.
 const CLUSTER_IP: &str = "virtual";
@@ -121,7 +122,7 @@ impl Instances {
         let mut all = Vec::new();
         for row in rows.iter().filter(is_wanted) {
             let instance = Instance::of(row);
-            if row.service.kind != "terminating-gateway" {
+            if row.service.kind != Kind::TerminatingGateway {
                 let cluster_ip = row.service.tagged_addresses.get(CLUSTER_IP);
                 let cluster_ip = cluster_ip.and_then(|ip| ip.address.parse::<IpAddr>().ok());
                 shape.virtual_ips.extend(cluster_ip);
@@ -167,7 +168,9 @@ fn is_dialed_directly(row: &ServiceHealth) -> bool {
     // A cheap substring check avoids parsing most registrations.
     let mesh = row.service.mesh.as_ref();
     mesh.is_some_and(|mesh| mesh.proxy.contains("\"DialedDirectly\":true"))
-        && (Proxy::from_json(&topology::proxy(&row.service)).transparent_proxy).dialed_directly
+        && Proxy::registered(&row.service)
+            .transparent_proxy
+            .dialed_directly
 }
 
 impl Instance {

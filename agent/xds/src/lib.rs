@@ -7,7 +7,8 @@
 pub mod admin_log;
 mod facts;
 mod instances;
-mod model;
+mod registration;
+mod values;
 
 // Building resources: one module for each kind of proxy, and the parts that they share.
 mod config;
@@ -26,12 +27,12 @@ mod stream;
 #[cfg(test)]
 mod tests;
 
+pub use agent_state::entries::model::ExposedPath;
 pub use assignment::Assignment;
 pub use config::{Agent, Built, Config, identity};
 pub use encode::{Encoder, Error, Kind, Resource};
 pub use facts::{Fact, Facts, Need};
 pub use instances::{Instances, Selection, Source};
-pub use model::{Chain, ExposedPath, ServiceIntentions};
 pub use parts::log_format::access_log_problem;
 pub use proxies::conflicts::{sidecar_conflict, upstream_conflict};
 pub use stream::{Rejection, Stream, TooManyNames};

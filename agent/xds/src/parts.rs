@@ -1,8 +1,10 @@
 //! Parts of Envoy's configuration that several kinds of proxies use, in Envoy's JSON form. A null is a field that is not set.
 
+pub(crate) mod chain;
 pub(crate) mod cluster;
 pub(crate) mod custom;
 pub(crate) mod inbound;
+pub(crate) mod limits;
 pub(crate) mod listener;
 pub(crate) mod log_format;
 pub(crate) mod mistakes;
@@ -10,6 +12,7 @@ mod patterns;
 pub(crate) mod rbac;
 pub(crate) mod route;
 pub(crate) mod tls;
+pub(crate) mod tls_settings;
 pub(crate) mod upstream;
 
 use std::net::IpAddr;

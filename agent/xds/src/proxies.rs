@@ -10,16 +10,20 @@ mod transparent;
 mod upstreams;
 
 use crate::config::Builder;
+use agent_state::entries::Kind;
 
 /// Adds all resources of a proxy. Returns `None` if something essential is missing, so that the proxy must keep its current
 /// configuration.
 pub(crate) fn build(builder: &mut Builder<'_>) -> Option<()> {
     match builder.service.kind.as_str() {
         "connect-proxy" => sidecar::build(builder),
-        "api-gateway" => api_gateway::build(builder),
-        "ingress-gateway" => ingress::build(builder),
-        "terminating-gateway" => terminating::build(builder),
         "mesh-gateway" => mesh_gateway::build(builder),
-        _ => None,
+        // These gateways have the same kind as their config entries.
+        kind => match kind.parse().ok()? {
+            Kind::ApiGateway => api_gateway::build(builder),
+            Kind::IngressGateway => ingress::build(builder),
+            Kind::TerminatingGateway => terminating::build(builder),
+            _ => None,
+        },
     }
 }

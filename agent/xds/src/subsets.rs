@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::config::Builder;
-use crate::model::{ServiceResolver, Subset};
+use agent_state::entries::model::{ServiceResolver, Subset};
 
 /// How long a gateway serves a removed subset. Calling proxies normally catch up within a second.
 const GRACE_PERIOD: Duration = Duration::from_secs(15);
@@ -51,10 +51,11 @@ impl Builder<'_> {
             .take_while(|((of, _), _)| of == service)
             .map(|((_, name), (subset, _))| (name.clone(), subset.clone()))
             .collect();
-        for (name, subset) in resolver.all_and_subsets() {
-            all.insert(name.to_owned(), subset.clone());
+        all.insert(String::new(), Subset::default());
+        for (name, subset) in resolver.subsets.iter() {
+            all.insert(name.clone(), subset.clone());
             if !name.is_empty() {
-                let key = (service.to_owned(), name.to_owned());
+                let key = (service.to_owned(), name.clone());
                 self.subsets.0.insert(key, (subset.clone(), None));
             }
         }

@@ -14,8 +14,10 @@ use serde_json::{Value, json};
 
 use crate::fields::Fields as _;
 use crate::*;
-use agent_state::entries::chain::{self, EntryLookup};
+use agent_state::entries::chain::{self, Chain};
 use agent_state::entries::gateways::{self, RegisteredService};
+use agent_state::entries::model::ServiceDefaults;
+use agent_state::entries::{ConfigEntry, EntrySet, Kind as EntryKind};
 use agent_state::{Check, CheckStatus, Mesh, Node, Service, ServiceGroup, ServiceHealth, entries};
 
 const TRUST_DOMAIN: &str = "td.consul";
@@ -23,7 +25,7 @@ const TRUST_DOMAIN: &str = "td.consul";
 /// Config entries and instances, in the datacenter `dc1` and others.
 #[derive(Default)]
 pub(crate) struct World {
-    entries: Vec<Value>,
+    entries: EntrySet,
     instances: Vec<ServiceHealth>,
     pub(crate) denies_by_default: bool,
     /// Needs that cannot be read.
@@ -73,13 +75,21 @@ pub(crate) fn gateway(kind: &str, name: &str, proxy: Value) -> Service {
     }
 }
 
+/// An entry that is stored as it is given, without defaults and validation.
+pub(crate) fn stored(entry: &Value) -> ConfigEntry {
+    let kind: EntryKind = entry.text("Kind").parse().unwrap();
+    ConfigEntry {
+        kind: kind.into(),
+        name: kind.fixed_name().unwrap_or(entry.text("Name")).to_owned(),
+        json: entry.to_string().into(),
+        ..ConfigEntry::default()
+    }
+}
+
 impl World {
     /// Writes a config entry, which must be valid.
     pub(crate) fn entry(&mut self, entry: Value) -> &mut Self {
-        let entry = entries::body(&entries::read(entry).unwrap());
-        self.entries
-            .retain(|old| (&old["Kind"], &old["Name"]) != (&entry["Kind"], &entry["Name"]));
-        self.entries.push(entry);
+        self.entries.insert(entries::read(entry).unwrap().into());
         self
     }
 
@@ -177,7 +187,8 @@ impl World {
     }
 
     fn answer(&self, need: &Need) -> Fact {
-        let intentions = || self.of_kind("service-intentions").into_iter();
+        let of_kind =
+            |kind: EntryKind| Vec::from_iter(self.entries.of_kind(kind.as_str()).cloned());
         match need {
             _ if self.unavailable.contains(need) => Fact::Unavailable("cannot read it".to_owned()),
             Need::Roots => Fact::Roots {
@@ -189,26 +200,26 @@ impl World {
                 private_key: format!("key of {service}"),
             },
             Need::Entry { kind, name } => {
-                Fact::Entries(self.find(kind, name).into_iter().collect())
+                Fact::entries(self.entries.row(kind.as_str(), name).cloned().as_slice())
             }
-            Need::Entries(kind) => Fact::Entries(self.of_kind(kind)),
-            Need::IntentionsTo(name) => Fact::intentions(
-                intentions().filter(|entry| ["*", name].contains(&entry.text("Name"))),
-            ),
-            Need::IntentionsFrom(_) => Fact::intentions(intentions()),
-            Need::Chain(request) => match chain::compile(request, TRUST_DOMAIN, self) {
-                Ok(chain) => {
+            Need::Entries(kind) => Fact::entries(&of_kind(*kind)),
+            Need::IntentionsTo(name) => {
+                let mut intentions = of_kind(EntryKind::ServiceIntentions);
+                intentions.retain(|entry| entry.name == "*" || entry.name == *name);
+                Fact::entries(&intentions)
+            }
+            Need::IntentionsFrom(_) => Fact::entries(&of_kind(EntryKind::ServiceIntentions)),
+            Need::Chain(request) => match chain::compile(request, TRUST_DOMAIN, &self.entries) {
+                Ok(mut chain) => {
                     let at = self
                         .names(ServiceGroup::Mesh, "dc1")
                         .iter()
                         .position(|name| *name == request.service);
-                    let virtual_ips = at
+                    chain.auto_virtual_ips = at
                         .map(|at| format!("240.0.0.{}", at + 1))
                         .into_iter()
                         .collect();
-                    Fact::Chain(
-                        Chain::parse(&chain.show(virtual_ips, Vec::new()).to_string()).unwrap(),
-                    )
+                    Fact::Chain(Chain::parse(&chain.into_json()).unwrap().into())
                 }
                 Err(why) => Fact::Unavailable(why.to_string()),
             },
@@ -241,7 +252,7 @@ impl World {
                         outside: false,
                     })
                     .collect();
-                Fact::GatewayServices(gateways::services_of(gateway, self, &known))
+                Fact::GatewayServices(gateways::services_of(gateway, &self.entries, &known))
             }
             Need::Services { group, datacenter } => Fact::Names(self.names(*group, datacenter)),
             Need::Datacenters => Fact::Names(vec!["dc1".to_owned(), "dc2".to_owned()]),
@@ -263,30 +274,19 @@ impl World {
                     (row.service.kind == "mesh-gateway").then(|| row.service.service.clone())
                 }
             });
+        let is_destination = |entry: &ConfigEntry| {
+            entry
+                .get::<ServiceDefaults>()
+                .is_some_and(|defaults| defaults.destination.is_set())
+        };
         let destinations = self
             .entries
             .iter()
-            .filter(|entry| group == ServiceGroup::Mesh && entry["Destination"].is_object());
+            .filter(|entry| group == ServiceGroup::Mesh && is_destination(entry));
         let names: BTreeSet<_> = names
-            .chain(destinations.map(|entry| entry.text("Name").to_owned()))
+            .chain(destinations.map(|entry| entry.name.clone()))
             .collect();
         names.into_iter().collect()
-    }
-}
-
-impl EntryLookup for World {
-    fn find(&self, kind: &str, name: &str) -> Option<Value> {
-        self.of_kind(kind)
-            .into_iter()
-            .find(|entry| kind == "mesh" || entry["Name"] == name)
-    }
-
-    fn of_kind(&self, kind: &str) -> Vec<Value> {
-        self.entries
-            .iter()
-            .filter(|entry| entry["Kind"] == kind)
-            .cloned()
-            .collect()
     }
 }
 

@@ -1,5 +1,6 @@
 //! The desired object of a spec, in the format of Consul's API.
 
+use agent_state::entries::Kind;
 use agent_state::entries::intentions::EXTERNAL_SOURCE;
 use agent_types::document::normalize_key;
 use serde_json::{Map, Value, json};
@@ -101,12 +102,7 @@ impl Content {
 
 /// The fixed name of a singleton config entry kind.
 fn only_name(kind: &str) -> Option<&'static str> {
-    match kind {
-        "proxy-defaults" | "rate-limit" => Some("global"),
-        "mesh" => Some("mesh"),
-        "exported-services" => Some("default"),
-        _ => None,
-    }
+    kind.parse::<Kind>().ok()?.fixed_name()
 }
 
 fn config_entry(spec: ConsulConfigEntrySpec, resource: &str, owner: &str) -> Content {

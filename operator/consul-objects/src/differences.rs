@@ -32,8 +32,7 @@ pub(super) fn differences(kind: ObjectKind, wanted: &Value, found: &Value) -> Ve
 
 /// A config entry in the form in which agents of this version store it, with all defaults.
 fn normalized(entry: &Value) -> Option<Value> {
-    let entry = entries::read(entry.clone()).ok()?;
-    let mut value: Value = serde_json::from_str(&entry.json).ok()?;
+    let mut value = entries::read(entry.clone()).ok()?.body();
     if let Value::Object(fields) = &mut value {
         // Gateways and routes have a `Status`, which the leader computes.
         fields.remove("Status");

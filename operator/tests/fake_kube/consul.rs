@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use agent_state::entries::chain::EntryLookup;
 use agent_state::entries::consistency::{self, ProposedChange};
-use agent_state::entries::{self, ConfigEntry};
+use agent_state::entries::{self, ConfigEntry, EntrySet};
 use agent_types::duration;
 use http::{Method, StatusCode};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
@@ -42,19 +41,6 @@ fn id_field(kind: &str) -> &'static str {
         "token" => "AccessorID",
         "auth-method" => "Name",
         _ => "ID",
-    }
-}
-
-impl EntryLookup for ConsulObjects {
-    fn find(&self, kind: &str, name: &str) -> Option<Value> {
-        self.entries
-            .get(&format!("{kind}/{name}"))
-            .map(entries::body)
-    }
-
-    fn of_kind(&self, kind: &str) -> Vec<Value> {
-        let found = self.entries.values().filter(|entry| entry.kind == kind);
-        found.map(entries::body).collect()
     }
 }
 
@@ -163,7 +149,7 @@ impl ConsulObjects {
                 if cas.is_some_and(|cas| cas != modified(old)) {
                     return say(StatusCode::OK, "false");
                 }
-                if let Err(why) = self.check_consistency(&key, &entry) {
+                if let Err(why) = self.check_consistency(&entry) {
                     return say(StatusCode::INTERNAL_SERVER_ERROR, &why.to_string());
                 }
                 if old.is_none_or(|old| old.json != entry.json) {
@@ -185,7 +171,7 @@ impl ConsulObjects {
                 say(StatusCode::OK, "true")
             }
             _ => match (self.entries.get(key), key.split_once('/')) {
-                (Some(entry), _) => ok(&entries::show_whole(entry)),
+                (Some(entry), _) => ok(&json!(entry.response())),
                 (None, Some((kind, _))) if entries::check_kind(kind).is_err() => say(
                     StatusCode::INTERNAL_SERVER_ERROR,
                     &format!("invalid config entry kind: {kind}"),
@@ -196,19 +182,16 @@ impl ConsulObjects {
     }
 
     /// Refuses an entry that does not fit the others, such as a router for a service without an HTTP protocol.
-    fn check_consistency(&self, key: &str, entry: &ConfigEntry) -> Result<(), consistency::Error> {
-        let old = self.entries.get(key).map(entries::body);
-        let new = entries::body(entry);
-        let change = ProposedChange {
-            kind: &entry.kind,
+    fn check_consistency(&self, entry: &ConfigEntry) -> Result<(), consistency::Error> {
+        let before: EntrySet = self.entries.values().cloned().collect();
+        let mut after = before.clone();
+        after.insert(entry.clone().into());
+        consistency::check(ProposedChange {
+            kind: entry.kind.parse().unwrap(),
             name: &entry.name,
-            old: old.as_ref(),
-            new: Some(&new),
-        };
-
-        let mut after = self.clone();
-        after.entries.insert(key.to_owned(), entry.clone());
-        consistency::check(change, &after)
+            before: &before,
+            after: &after,
+        })
     }
 
     fn id_named(&self, kind: &str, name: &str) -> Option<String> {

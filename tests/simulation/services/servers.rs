@@ -135,7 +135,7 @@ impl Run {
             Some(Limit::Token(token)) => json!([{"AccessorID": token.accessor(), "Rate": 0}]),
             Some(Limit::Host(host)) => json!([{"Address": ip(host), "Rate": 0}]),
         };
-        let kind = rate_limit::KIND;
+        let kind = "rate-limit";
         let name = rate_limit::NAME;
         let entry = json!({"Kind": kind, "Name": name, "config": {"Clients": clients}});
         self.command(Method::PUT, "/v1/config", entry.to_string());

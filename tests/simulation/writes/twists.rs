@@ -110,6 +110,6 @@ fn set_zero_rates(accessors: &[&str]) -> Request {
             .map(|id| json!({"AccessorID": id, "Rate": 0})),
     );
     let entry =
-        json!({"Kind": rate_limit::KIND, "Name": rate_limit::NAME, "config": {"Clients": clients}});
+        json!({"Kind": "rate-limit", "Name": rate_limit::NAME, "config": {"Clients": clients}});
     put("/v1/config", entry)
 }

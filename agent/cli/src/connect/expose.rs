@@ -7,6 +7,7 @@ use crate::api::{ApiFlags, ServerFlags};
 use crate::config::{find, write_if_unchanged};
 use crate::{CommandResult, Failure, Io};
 use agent_client::{Client, api};
+use agent_state::entries::Kind;
 
 /// Exposes a service of the mesh on a port of an ingress gateway: updates the gateway's config entry, and creates an
 /// intention that allows the gateway to connect.
@@ -45,10 +46,11 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     let client = flags.api.client(io)?;
     let client = client.in_datacenter(flags.server.datacenter());
     let stale = flags.server.stale().then_some(("stale", None));
-    let request = api::config_entry::read("ingress-gateway", gateway).params(stale);
+    let request = api::config_entry::read(Kind::IngressGateway.as_str(), gateway).params(stale);
     let failed = Failure::because("Error fetching existing ingress gateway configuration");
     let entry = find(&client, request).await.map_err(failed)?;
-    let mut entry = entry.unwrap_or_else(|| json!({"Kind": "ingress-gateway", "Name": gateway}));
+    let mut entry =
+        entry.unwrap_or_else(|| json!({"Kind": Kind::IngressGateway.as_str(), "Name": gateway}));
 
     add_service(&mut entry, service, &flags)?;
     let has_intention = has_intention(&client, gateway, service).await?;

@@ -11,7 +11,8 @@ use crate::config::{find, write_if_unchanged};
 use crate::help::CONNECTION;
 use crate::{CommandResult, Failure, Io, flags, table};
 use agent_client::{Client, api};
-use agent_state::entries::rate_limit::{KIND, NAME};
+use agent_state::entries::Kind;
+use agent_state::entries::rate_limit::NAME;
 
 /// Limits the requests that each server accepts from one token or address, or lists such limits. 'agent top' shows who
 /// sends the most. Needs operator:write.
@@ -57,9 +58,14 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
         refuse_secret(&client, id).await?;
     }
 
-    let entry = find(&client, api::config_entry::read(KIND, NAME)).await;
+    let entry = find(
+        &client,
+        api::config_entry::read(Kind::RateLimit.as_str(), NAME),
+    )
+    .await;
     let entry = entry.map_err(Failure::because("Error reading the rate-limit entry"))?;
-    let mut entry = entry.unwrap_or_else(|| json!({"Kind": KIND, "Name": NAME, "config": {}}));
+    let mut entry = entry
+        .unwrap_or_else(|| json!({"Kind": Kind::RateLimit.as_str(), "Name": NAME, "config": {}}));
     let mut clients = entry["config"]["Clients"]
         .as_array()
         .cloned()

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use crate::api::{ApiFlags, ServerFlags};
 use crate::{CommandResult, Failure, Io, table};
 use agent_client::api;
+use agent_state::entries::Kind;
 
 const UNREADABLE: &str = "Error reading config entry exported-services/default";
 
@@ -48,7 +49,7 @@ pub(super) async fn export(flags: ExportFlags, io: &mut Io<'_>) -> CommandResult
 
     let client = flags.api.client(io)?;
     let failed = || Failure::because(UNREADABLE);
-    let read = api::config_entry::read("exported-services", "default");
+    let read = api::config_entry::read(Kind::ExportedServices.as_str(), "default");
     let response = client.response_to(&read).await.map_err(failed())?;
     let present = match response.status.as_u16() {
         404 => Value::Null,
@@ -106,7 +107,8 @@ fn with_export(present: Value, name: &str, peers: &[String]) -> Value {
             service["Consumers"] = Value::Array(consumers);
         }
     }
-    let mut entry = json!({"Kind": "exported-services", "Name": "default", "Services": services});
+    let mut entry =
+        json!({"Kind": Kind::ExportedServices.as_str(), "Name": "default", "Services": services});
     if present["Meta"].is_object() {
         entry["Meta"] = present["Meta"].clone();
     }

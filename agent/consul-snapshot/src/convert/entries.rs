@@ -11,20 +11,17 @@ use crate::left_out::{INTERNAL, LeftOut};
 use crate::record::{CONFIG_ENTRY, INTENTION, type_name};
 use crate::value::{decode, into_bytes, into_json, take};
 use agent_state::ConfigEntry;
-use agent_state::entries::{self, intentions};
-
-/// The kind that Consul's leader computes from others.
-const BOUND_API_GATEWAY: &str = "bound-api-gateway";
+use agent_state::entries::{self, Kind};
 
 /// A field that Consul derives from `Config`.
-const DERIVED: (&str, &str) = ("proxy-defaults", "Protocol");
+const DERIVED: (&str, &str) = (Kind::ProxyDefaults.as_str(), "Protocol");
 
 const INVALID: &str = "this version rejects it";
 
 /// Converts a config entry.
 pub(super) fn entry(value: Value, left_out: &mut LeftOut) -> Result<ConfigEntry, Refused> {
     let fields = unpack(value).ok_or_else(|| Refused(UNREADABLE, String::new()))?;
-    if text(&fields, "Kind") == BOUND_API_GATEWAY {
+    if *text(&fields, "Kind") == Kind::BoundApiGateway {
         return Err(Refused(INTERNAL, name_of(&fields)));
     }
     read(fields, left_out)
@@ -101,7 +98,8 @@ impl Intentions {
     pub(super) fn add_to(self, entries: &mut Vec<ConfigEntry>, left_out: &mut LeftOut) {
         for (destination, old) in self.0 {
             let is_same = |entry: &ConfigEntry| {
-                entry.kind == intentions::KIND && entry.name.eq_ignore_ascii_case(&destination)
+                entry.kind == Kind::ServiceIntentions
+                    && entry.name.eq_ignore_ascii_case(&destination)
             };
             let added = if entries.iter().any(is_same) {
                 Err(Refused(
@@ -138,7 +136,7 @@ fn combined(destination: &str, intentions: Vec<Json>) -> Json {
         })
     });
     json!({
-        "Kind": intentions::KIND,
+        "Kind": Kind::ServiceIntentions.as_str(),
         "Name": destination,
         "Sources": sources.collect::<Vec<_>>(),
         "CreateIndex": created,

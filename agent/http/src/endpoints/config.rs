@@ -16,8 +16,8 @@ use crate::result_filter::ResultFilter;
 use agent_acl::{Access, HIDDEN_SECRET, Resource};
 use agent_client::tls::issue::Pair;
 use agent_client::tls::pem::check_pair;
-use agent_state::entries::binding::INLINE_CERTIFICATE;
-use agent_state::entries::{self, ConfigEntry};
+use agent_state::entries::model::InlineCertificate;
+use agent_state::entries::{self, ConfigEntry, Entry, Kind};
 use agent_state::filter::schema::Schema;
 use agent_state::{Command, ConfigEntryCommand, Outcome, queries};
 
@@ -76,22 +76,20 @@ async fn apply(context: &Context, request: &Request) -> Result<Response, Error> 
 }
 
 /// Warns of an `inline-certificate` whose key cannot be used with its certificate.
-fn key_warning(entry: &serde_json::Value) -> Option<&'static str> {
-    let text = |field: &str| entry[field].as_str().unwrap_or_default().to_owned();
-    let pair = || Pair {
-        cert: text("Certificate"),
-        key: text("PrivateKey"),
+fn key_warning(entry: &InlineCertificate) -> Option<&'static str> {
+    let pair = Pair {
+        cert: entry.certificate.clone(),
+        key: entry.private_key.clone(),
     };
-    (entry["Kind"] == INLINE_CERTIFICATE && check_pair(&pair()).is_err()).then_some(
+    check_pair(&pair).is_err().then_some(
         "PrivateKey does not match Certificate, or is not an RSA (2048 to 4096 bits), P-256 or P-384 key: gateways may reject this certificate",
     )
 }
 
 /// Builds the warning header value for the fields of an entry that proxies do not apply. Empty if there are none.
 fn warning(entry: &ConfigEntry) -> String {
-    let body = entries::body(entry);
-    let mut all = agent_xds::entry_warnings(&body);
-    all.extend(key_warning(&body).map(str::to_owned));
+    let mut all = agent_xds::entry_warnings(entry);
+    all.extend(entry.get().and_then(key_warning).map(str::to_owned));
     if all.len() > WARNINGS_MAX {
         let more = all.split_off(WARNINGS_MAX).len();
         all.push(format!("{more} more fields are not applied"));
@@ -114,7 +112,7 @@ async fn get(context: &Context, request: &Request) -> Result<Response, Error> {
 
 /// Requests for rate limit entries are never limited, because they can lift the limit.
 fn is_of_rate_limit(request: &Request) -> bool {
-    request.rest().starts_with(entries::rate_limit::KIND)
+    request.rest().starts_with(Kind::RateLimit.as_str())
 }
 
 async fn show(
@@ -126,12 +124,12 @@ async fn show(
     entries::check_kind(kind).map_err(|error| Error::internal(error.to_string()))?;
     let query = queries::entry(kind.to_owned(), name.to_owned());
     let (found, headers) = read(context, &request.params, &query).await?;
-    let shown = views(context, found.as_slice()).await?;
-    let Some(entry) = shown.first() else {
+    let found = without_keys(context, Vec::from_iter(found)).await?;
+    let Some(entry) = found.first() else {
         let text = format!("Config entry not found for {kind:?} / {name:?}");
         return Ok(headers.add_to(Error::not_found(text).into()));
     };
-    Ok(headers.add_to(context.json(&request.params, entry)))
+    Ok(headers.add_to(context.json(&request.params, &entry.response())))
 }
 
 async fn list(context: &Context, request: &Request, kind: &str) -> Result<Response, Error> {
@@ -142,30 +140,38 @@ async fn list(context: &Context, request: &Request, kind: &str) -> Result<Respon
     let filter = ResultFilter::from_params(params, &ANY)?;
     let kind = kind.to_owned();
     let (found, headers) = read(context, params, &queries::entries(kind)).await?;
-    let shown = filter.apply(views(context, &found).await?);
+    let found = without_keys(context, found).await?;
+    let shown = filter.apply(found.iter().map(|entry| entry.response()));
     Ok(headers.add_to(context.json(params, &shown)))
 }
 
-/// The entries in the API's JSON. The private key of an `inline-certificate` is shown only to a token that may write the entry,
-/// because gateways and monitoring tools have `mesh:read`.
-async fn views(
+/// Hides the private keys of `inline-certificate` entries from a token that may not write them, because gateways and monitoring
+/// tools have `mesh:read`.
+async fn without_keys(
     context: &Context,
-    found: &[Arc<ConfigEntry>],
-) -> Result<Vec<serde_json::Value>, Error> {
-    let has_key = |entry: &Arc<ConfigEntry>| entry.kind == INLINE_CERTIFICATE;
-    let hides_keys = found.iter().any(has_key) && {
-        let permissions = context.node().permissions_in_datacenter().await?;
-        !permissions.may(Resource::Mesh, "", Access::Write)
-    };
+    mut found: Vec<Arc<ConfigEntry>>,
+) -> Result<Vec<Arc<ConfigEntry>>, Error> {
+    if !found
+        .iter()
+        .any(|entry| entry.kind == Kind::InlineCertificate)
+    {
+        return Ok(found);
+    }
+    let permissions = context.node().permissions_in_datacenter().await?;
+    if permissions.may(Resource::Mesh, "", Access::Write) {
+        return Ok(found);
+    }
 
-    let views = found.iter().map(|entry| {
-        let mut view = entries::show_whole(entry);
-        if hides_keys && has_key(entry) {
-            view["PrivateKey"] = HIDDEN_SECRET.into();
+    for entry in &mut found {
+        if let Some(certificate) = entry.get::<InlineCertificate>() {
+            let hidden = InlineCertificate {
+                private_key: HIDDEN_SECRET.to_owned(),
+                ..certificate.clone()
+            };
+            *entry = Arc::new(entry.with_fields(Entry::InlineCertificate(hidden)));
         }
-        view
-    });
-    Ok(views.collect())
+    }
+    Ok(found)
 }
 
 async fn delete(context: &Context, request: &Request) -> Result<Response, Error> {
@@ -213,7 +219,7 @@ mod tests {
         let [own, other] =
             ["a", "b"].map(|name| rcgen::generate_simple_self_signed([name.to_owned()]).unwrap());
         let warns = |key: &rcgen::KeyPair| {
-            let entry = serde_json::json!({"Kind": INLINE_CERTIFICATE, "Name": "a", "Certificate": own.cert.pem(), "PrivateKey": key.serialize_pem()});
+            let entry = serde_json::json!({"Kind": "inline-certificate", "Name": "a", "Certificate": own.cert.pem(), "PrivateKey": key.serialize_pem()});
             warning(&entries::read(entry).unwrap())
         };
         assert_eq!(warns(&own.signing_key), "");

@@ -16,7 +16,7 @@ use agent_state::RevisedTable::{Entries, Keys};
 use agent_state::queries::{self, FromAnswer, TypedQuery};
 use agent_state::{
     Command, Difference, Edit, Outcome, RevisedTable, RevisionCommand, RowVersion, Scope, Undo,
-    UndoTarget, entries,
+    UndoTarget,
 };
 
 pub(crate) const ENDPOINTS: &[Endpoint] = &[
@@ -224,7 +224,7 @@ fn show(differences: &[Difference]) -> Value {
     let version = |row: &Option<RowVersion>| match row {
         None => Value::Null,
         Some(RowVersion::Key(entry)) => json!(entry),
-        Some(RowVersion::Entry(entry)) => entries::show(entry),
+        Some(RowVersion::Entry(entry)) => entry.show(),
     };
     let all = differences.iter();
     all.map(|difference| json!({"Name": difference.name, "Before": version(&difference.before), "After": version(&difference.after)}))

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use hyper::StatusCode;
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 use tokio::time::sleep;
 
 use super::config::change;
@@ -24,7 +24,8 @@ use agent_acl::{Access, Resource};
 use agent_env::Backoff;
 use agent_node::ReadOptions;
 use agent_state::entries::intentions::{self, Decision, End, Intention, IntentionRequest};
-use agent_state::entries::{self};
+use agent_state::entries::model::{ServiceIntentions, Source};
+use agent_state::entries::{self, Kind};
 use agent_state::filter::schema::Schema;
 use agent_state::name::is_same_name;
 use agent_state::queries::{self, TypedQuery};
@@ -67,8 +68,9 @@ static ANY: Schema = Schema::Any;
 /// All intentions, by precedence.
 async fn all(context: &Context, request: &Request) -> Result<Response, Error> {
     let filter = ResultFilter::from_params(&request.params, &ANY)?;
-    let (found, headers) = list(context, &request.params).await?;
-    let shown = filter.apply(found.iter().map(Intention::show));
+    let query = queries::entries(Kind::ServiceIntentions.into());
+    let (entries, headers) = read(context, &request.params, &query).await?;
+    let shown = filter.apply(intentions::all(&entries));
     Ok(headers.add_to(context.json(&request.params, &shown)))
 }
 
@@ -124,12 +126,9 @@ async fn delete(context: &Context, request: &Request) -> Result<Response, Error>
 
 async fn show_by_id(context: &Context, request: &Request) -> Result<Response, Error> {
     let id = id_in_path(request)?;
-    let (found, headers) = list(context, &request.params).await?;
-    let found = found
-        .iter()
-        .find(|intention| intention.id() == id)
-        .ok_or_else(unknown)?;
-    Ok(headers.add_to(context.json(&request.params, &found.show())))
+    let (entries, headers) =
+        read(context, &request.params, &queries::intention(id.clone())).await?;
+    Ok(headers.add_to(context.json(&request.params, &with_id(&entries, &id)?)))
 }
 
 async fn put_by_id(context: &Context, request: &Request) -> Result<Response, Error> {
@@ -156,10 +155,7 @@ async fn put_by_id(context: &Context, request: &Request) -> Result<Response, Err
 async fn delete_by_id(context: &Context, request: &Request) -> Result<Response, Error> {
     let id = id_in_path(request)?;
     let destination = destination_of(context, request, &id).await?;
-    remove(context, &destination, |source| {
-        source["LegacyID"] == id.as_str()
-    })
-    .await?;
+    remove(context, &destination, |source| source.legacy_id == id).await?;
     Ok(context.json(&request.params, &true))
 }
 
@@ -173,11 +169,15 @@ fn id_in_path(request: &Request) -> Result<String, Error> {
 /// The destination of the stored intention that a request changes.
 async fn destination_of(context: &Context, request: &Request, id: &str) -> Result<String, Error> {
     check_scope(&request.params)?;
-    let entries = entries_now(context).await?;
-    let known = intentions::all(&entries)
-        .into_iter()
-        .find(|intention| intention.id() == id);
-    Ok(known.ok_or_else(unknown)?.destination.to_string())
+    let query = queries::intention(id.to_owned());
+    let reply = context.node().read(query, ReadOptions::default()).await?;
+    Ok(with_id(&reply.answer, id)?.destination.to_owned())
+}
+
+fn with_id<'a>(entries: &'a [Arc<ConfigEntry>], id: &str) -> Result<Intention<'a>, Error> {
+    let mut all = intentions::all(entries).into_iter();
+    all.find(|intention| intention.id() == id)
+        .ok_or_else(unknown)
 }
 
 fn unknown() -> Error {
@@ -187,19 +187,24 @@ fn unknown() -> Error {
 async fn show_exact(context: &Context, request: &Request) -> Result<Response, Error> {
     let (source, destination) = ends(&request.params)?;
     let params = &request.params;
-    let (found, headers) = match read(context, params, &entry_query(destination)).await {
-        Ok((entry, headers)) => (intentions::all(entry.as_slice()), headers),
+    let (entries, headers) = match read(context, params, &entry_query(destination)).await {
+        Ok((entry, headers)) => (Vec::from_iter(entry), headers),
         // The token may not read the destination's entry. Retry by source, because permission on the source is enough, as for
         // `match`.
         Err(denied) if denied.status == StatusCode::FORBIDDEN => {
             let query = queries::matching_intentions(End::Source, vec![source.to_owned()]);
-            read_intentions(context, params, query).await?
+            read(context, params, &query).await?
         }
         Err(error) => return Err(error),
     };
-    let exact = |intention: &&Intention| intention.is_between(source, destination);
-    let found = found.iter().find(exact).ok_or_else(unknown)?;
-    Ok(headers.add_to(context.json(&request.params, &found.show())))
+    let found = entries
+        .iter()
+        .find_map(|entry| between(entry, source, destination));
+    Ok(headers.add_to(context.json(&request.params, &found.ok_or_else(unknown)?)))
+}
+
+fn between<'a>(entry: &'a ConfigEntry, source: &str, destination: &str) -> Option<Intention<'a>> {
+    intentions::of(entry).find(|intention| intention.is_between(source, destination))
 }
 
 async fn put_exact(context: &Context, request: &Request) -> Result<Response, Error> {
@@ -211,17 +216,17 @@ async fn put_exact(context: &Context, request: &Request) -> Result<Response, Err
     let mut meta = Map::new();
     if !body.meta.is_empty() {
         // A client that does a read-modify-write sends the metadata back, so accept it if unchanged.
-        let found = entries_now(context).await?;
-        let all = intentions::all(&found);
-        let own = all
-            .iter()
-            .find(|intention| intention.is_between(&source, &destination));
-        let sent = Value::Object(body.meta);
-        if own.is_some_and(|own| own.show()["Meta"] == sent) {
-            meta = sent.as_object().cloned().unwrap_or_default();
-        } else if entry_of(&found, &destination)
-            .is_none_or(|entry| entries::show(entry)["Meta"] != sent)
-        {
+        let entry = readable_entry(context, &destination).await?;
+        let own = entry
+            .as_deref()
+            .and_then(|entry| between(entry, &source, &destination));
+        let shared = entry
+            .as_deref()
+            .and_then(ConfigEntry::get::<ServiceIntentions>);
+        let sent = Value::Object(body.meta.clone());
+        if own.is_some_and(|own| json!(own.meta()) == sent) {
+            meta = body.meta;
+        } else if shared.is_none_or(|shared| json!(shared.meta) != sent) {
             return Err(Error::internal(
                 "Meta must not be specified, or should be unchanged: it belongs to the service-intentions config entry",
             ));
@@ -242,10 +247,7 @@ async fn put_exact(context: &Context, request: &Request) -> Result<Response, Err
 async fn delete_exact(context: &Context, request: &Request) -> Result<Response, Error> {
     check_scope(&request.params)?;
     let (source, destination) = ends(&request.params)?;
-    remove(context, destination, |candidate| {
-        intentions::is_source(candidate, source)
-    })
-    .await?;
+    remove(context, destination, |candidate| candidate.is_named(source)).await?;
     Ok(context.json(&request.params, &true))
 }
 
@@ -269,15 +271,17 @@ async fn matching(context: &Context, request: &Request) -> Result<Response, Erro
         .map(str::to_owned)
         .collect();
     let query = queries::matching_intentions(end, services);
-    let (found, headers) = read_intentions(context, params, query).await?;
+    let (entries, headers) = read(context, params, &query).await?;
 
-    let mut shown: BTreeMap<&str, Vec<Value>> = BTreeMap::new();
+    let found = intentions::all(&entries);
+    let mut shown: BTreeMap<&str, Vec<&Intention<'_>>> = BTreeMap::new();
     for name in params.all("name") {
-        let of = match end {
-            End::Source => intentions::of_source(&found, service_of(name)),
-            End::Destination => intentions::of_destination(&found, service_of(name)),
+        let service = service_of(name);
+        let applies = |intention: &&Intention<'_>| match end {
+            End::Source => intention.is_from(service),
+            End::Destination => intention.is_to(service),
         };
-        shown.insert(name, of.into_iter().map(Intention::show).collect());
+        shown.insert(name, found.iter().filter(applies).collect());
     }
     let headers = headers.with_effective_consistency();
     Ok(headers.add_to(context.json(params, &shown)))
@@ -365,24 +369,9 @@ pub(crate) fn bare(name: &str) -> Result<&str, Error> {
     }
 }
 
-async fn list(context: &Context, params: &Params) -> Result<(Vec<Intention>, Headers), Error> {
-    let kind = intentions::KIND.to_owned();
-    read_intentions(context, params, queries::entries(kind)).await
-}
-
-/// Runs a query that is answered with config entries.
-async fn read_intentions(
-    context: &Context,
-    params: &Params,
-    query: TypedQuery<Vec<Arc<ConfigEntry>>>,
-) -> Result<(Vec<Intention>, Headers), Error> {
-    let (entries, headers) = read(context, params, &query).await?;
-    Ok((intentions::all(&entries), headers))
-}
-
 /// The query for the config entry with the intentions of a destination.
 fn entry_query(destination: &str) -> TypedQuery<Option<Arc<ConfigEntry>>> {
-    queries::entry(intentions::KIND.to_owned(), destination.to_owned())
+    queries::entry(Kind::ServiceIntentions.into(), destination.to_owned())
 }
 
 /// Checks that the token may change the intentions of a destination.
@@ -396,19 +385,21 @@ fn may_change(context: &Context, destination: &str) -> Result<(), Error> {
     }
 }
 
-/// All `service-intentions` config entries, read from the leader.
-async fn entries_now(context: &Context) -> Result<Vec<Arc<ConfigEntry>>, Error> {
-    let kind = intentions::KIND.to_owned();
-    let query = queries::entries(kind);
-    let reply = context.node().read(query, ReadOptions::default()).await?;
-    Ok(reply.answer)
-}
-
-/// The config entry with the intentions of a destination.
-fn entry_of<'a>(all: &'a [Arc<ConfigEntry>], destination: &str) -> Option<&'a ConfigEntry> {
-    all.iter()
-        .map(Arc::as_ref)
-        .find(|entry| is_same_name(&entry.name, destination))
+/// The entry of a destination, read from the leader. An entry that the token may not read counts as missing: the servers then
+/// refuse the write, and name the permission that it needs.
+async fn readable_entry(
+    context: &Context,
+    destination: &str,
+) -> Result<Option<Arc<ConfigEntry>>, Error> {
+    match context
+        .node()
+        .read(entry_query(destination), ReadOptions::default())
+        .await
+    {
+        Ok(reply) => Ok(reply.answer),
+        Err(agent_node::Error::Denied(_)) => Ok(None),
+        Err(error) => Err(error.into()),
+    }
 }
 
 /// Adds or replaces an intention in its destination's config entry.
@@ -416,17 +407,18 @@ async fn put(context: &Context, wanted: &IntentionRequest, only_new: bool) -> Re
     may_change(context, &wanted.destination)?;
     let mut pauses = PAUSES;
     for _ in 0..TRIES {
-        let found = entries_now(context).await?;
-        let exists =
-            |intention: &Intention| intention.is_between(&wanted.source, &wanted.destination);
-        if only_new && intentions::all(&found).iter().any(exists) {
+        let entry = readable_entry(context, &wanted.destination).await?;
+        let entry = entry.as_deref();
+        if only_new
+            && entry
+                .is_some_and(|entry| between(entry, &wanted.source, &wanted.destination).is_some())
+        {
             return Err(Error::internal(format!(
                 "Duplicate intention found: {} => {}",
                 wanted.source, wanted.destination
             )));
         }
 
-        let entry = entry_of(&found, &wanted.destination);
         let cas = Some(entry.map_or(0, |entry| entry.modify_index));
         let entry = intentions::put(entry, wanted).map_err(refused)?;
         let entry = Box::new(entry);
@@ -443,17 +435,22 @@ async fn put(context: &Context, wanted: &IntentionRequest, only_new: bool) -> Re
 async fn remove(
     context: &Context,
     destination: &str,
-    gone: impl Fn(&Value) -> bool,
+    gone: impl Fn(&Source) -> bool,
 ) -> Result<(), Error> {
     may_change(context, destination)?;
     let mut pauses = PAUSES;
     for _ in 0..TRIES {
-        let found = entries_now(context).await?;
-        let Some(entry) = entry_of(&found, destination) else {
-            return refuse_hidden(context, destination).await;
+        let reply = context
+            .node()
+            .read(entry_query(destination), ReadOptions::default())
+            .await?;
+        let entry = match reply.answer {
+            Some(entry) => entry,
+            None if reply.filtered => return Err(hidden(destination)),
+            None => return Ok(()),
         };
         let cas = Some(entry.modify_index);
-        let step = match intentions::remove(entry, &gone).map_err(refused)? {
+        let step = match intentions::remove(&entry, &gone).map_err(refused)? {
             Some(left) => ConfigEntryCommand::Set {
                 entry: Box::new(left),
                 cas,
@@ -473,19 +470,12 @@ async fn remove(
     Err(contended())
 }
 
-/// Fails if the destination has an entry that the token cannot read because the stored name differs in case.
-async fn refuse_hidden(context: &Context, destination: &str) -> Result<(), Error> {
-    let reply = context
-        .node()
-        .read(entry_query(destination), ReadOptions::default())
-        .await?;
-    if reply.filtered {
-        let text = format!(
-            "Permission denied: the intentions of {destination:?} are stored under a name that differs in letter case, and the token has no permission for that name"
-        );
-        return Err(agent_node::Error::Denied(text.into()).into());
-    }
-    Ok(())
+/// The error for an entry that the token cannot read because the stored name differs in case.
+fn hidden(destination: &str) -> Error {
+    let text = format!(
+        "Permission denied: the intentions of {destination:?} are stored under a name that differs in letter case, and the token has no permission for that name"
+    );
+    agent_node::Error::Denied(text.into()).into()
 }
 
 fn refused(error: entries::Error) -> Error {

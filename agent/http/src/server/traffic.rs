@@ -8,7 +8,7 @@ use crate::endpoint::{Endpoint, Limit, Subject};
 use crate::error::Error;
 use crate::request::Request;
 use agent_rpc::traffic;
-use agent_state::entries::{intentions, rate_limit};
+use agent_state::entries::Kind;
 use agent_state::{CheckStatus, Command};
 
 impl Context {
@@ -63,7 +63,8 @@ impl Context {
     pub(crate) fn admit_entry(&self, request: &Request, kind: &str) -> Result<(), Error> {
         refuse_if(
             request,
-            request.is_over_limit && ![rate_limit::KIND, intentions::KIND].contains(&kind),
+            request.is_over_limit
+                && !matches!(kind.parse(), Ok(Kind::RateLimit | Kind::ServiceIntentions)),
         )
     }
 

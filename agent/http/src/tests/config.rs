@@ -205,10 +205,7 @@ async fn config_entries_are_part_of_a_snapshot() {
     let agent_state::Answer::Entries(saved) = store.query(&query) else {
         panic!("no entries")
     };
-    let mut saved: Value = saved
-        .iter()
-        .map(|entry| agent_state::entries::show(entry))
-        .collect();
+    let mut saved: Value = saved.iter().map(|entry| entry.show()).collect();
     // Only the API adds this field.
     saved[0]["AccessLogs"] = json!({});
     let listed = bench.get("/v1/config/").await;

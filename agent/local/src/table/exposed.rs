@@ -114,12 +114,13 @@ impl Table {
         let own = checks.filter(|c| matches!(&c.exposure, Exposure::Through(id) if id == proxy_id));
         own.filter_map(|check| {
             let target = Target::of(&check.definition.kind)?;
-            Some(ExposedPath::of_check(
-                check.row.exposed_port,
-                &target.path,
-                target.port,
-                target.protocol,
-            ))
+            Some(ExposedPath {
+                listener_port: check.row.exposed_port.into(),
+                path: target.path,
+                local_path_port: target.port.into(),
+                protocol: target.protocol.to_owned(),
+                parsed_from_check: true,
+            })
         })
         .collect()
     }

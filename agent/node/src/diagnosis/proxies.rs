@@ -3,7 +3,7 @@
 use super::list;
 use agent_rpc::{ProxyState, ProxyStatus};
 use agent_state::ANONYMOUS_ACCESSOR;
-use agent_state::entries::gateways::{API, TERMINATING};
+use agent_state::entries::Kind as EntryKind;
 use agent_state::topology::CONNECT_PROXY;
 use agent_types::diagnosis::{Kind, Problem, Severity, Step};
 
@@ -115,17 +115,17 @@ fn create_token(proxy: &ProxyStatus) -> Step {
     let ProxyStatus { id, service, .. } = proxy;
     let text = format!("If {id} has no token with service:write on {service}, create one");
     let create = |flags: &[&str]| Step::agent(format!("{text}:"), "acl token create", flags);
-    match proxy.kind.as_str() {
-        API => create(&[
+    match proxy.kind.parse() {
+        Ok(EntryKind::ApiGateway) => create(&[
             "-templated-policy=builtin/api-gateway",
             &format!("-var=name:{service}"),
         ]),
-        TERMINATING => Step::agent(
+        Ok(kind @ EntryKind::TerminatingGateway) => Step::agent(
             format!(
                 "{text} with a `-service-identity` for {service} and for each service that this command lists:"
             ),
             "config read",
-            &[&format!("-kind={TERMINATING}"), &format!("-name={service}")],
+            &[&format!("-kind={kind}"), &format!("-name={service}")],
         ),
         _ => create(&[&format!("-service-identity={service}")]),
     }
@@ -173,8 +173,8 @@ mod tests {
     fn remedy_suggests_a_token_with_the_permissions_for_the_kind_of_proxy() {
         for (kind, wanted) in [
             (CONNECT_PROXY, "-service-identity=edge"),
-            (API, "builtin/api-gateway"),
-            (TERMINATING, "for each service"),
+            ("api-gateway", "builtin/api-gateway"),
+            ("terminating-gateway", "for each service"),
         ] {
             let proxy = ProxyStatus {
                 kind: kind.to_owned(),

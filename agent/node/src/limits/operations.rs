@@ -3,7 +3,7 @@
 
 use agent_acl::login::OidcRequest;
 use agent_rpc::Request;
-use agent_state::entries::{intentions, rate_limit};
+use agent_state::entries::Kind as EntryKind;
 use agent_state::{
     AclCommand, AclQuery, Command, ConfigEntryCommand, GraphQuery, Mergeable, Query, Stamped,
     Store, VirtualIpCommand,
@@ -208,15 +208,17 @@ impl Operation {
             Command::Entry(step) | Command::CheckedEntry(step) => match step {
                 // Changes of the `rate-limit` entry are exempt. Otherwise an entry that refuses all writes could never be changed
                 // or removed.
-                ConfigEntryCommand::Set { entry, .. } if entry.kind == rate_limit::KIND => {
+                ConfigEntryCommand::Set { entry, .. } if entry.kind == EntryKind::RateLimit => {
                     exempt("ConfigEntry.Apply")
                 }
-                ConfigEntryCommand::Delete { kind, .. } if kind == rate_limit::KIND => {
+                ConfigEntryCommand::Delete { kind, .. } if *kind == EntryKind::RateLimit => {
                     exempt("ConfigEntry.Delete")
                 }
                 // Intentions count as plain writes rather than additions, so that a deny intention can be written even when the
                 // quota is full.
-                ConfigEntryCommand::Set { entry, .. } if entry.kind == intentions::KIND => {
+                ConfigEntryCommand::Set { entry, .. }
+                    if entry.kind == EntryKind::ServiceIntentions =>
+                {
                     write("ConfigEntry.Apply")
                 }
                 ConfigEntryCommand::Set { .. } => addition("ConfigEntry.Apply"),
@@ -312,7 +314,7 @@ impl Operation {
             Query::Coordinates => "Coordinate.ListNodes",
             Query::NodeCoordinate { .. } => "Coordinate.Node",
             Query::Entries { .. } => "ConfigEntry.List",
-            Query::Entry { kind, .. } if kind == rate_limit::KIND => {
+            Query::Entry { kind, .. } if *kind == EntryKind::RateLimit => {
                 return exempt("ConfigEntry.Get");
             }
             Query::Entry { .. } => "ConfigEntry.Get",
@@ -321,6 +323,7 @@ impl Operation {
             Query::Graph(GraphQuery::Gateway { .. }) => "Internal.GatewayServiceDump",
             Query::Graph(GraphQuery::Intentions { .. }) => "Internal.GatewayIntentions",
             Query::Graph(GraphQuery::Connection { .. }) => "Intention.Check",
+            Query::Graph(GraphQuery::Intention { .. }) => "ConfigEntry.List",
             Query::Graph(GraphQuery::Matching { .. }) => "Intention.Match",
             Query::CaRoots => "ConnectCA.Roots",
             Query::CaConfig => "ConnectCA.ConfigurationGet",
@@ -495,7 +498,7 @@ mod tests {
             ]
             .map(|request| Operation::of_request(&request).kind)
         };
-        assert_eq!(entry(rate_limit::KIND), [Kind::Exempt; 3]);
+        assert_eq!(entry("rate-limit"), [Kind::Exempt; 3]);
         let limited = [Kind::Addition, Kind::Write, Kind::Read];
         assert_eq!(entry("proxy-defaults"), limited);
     }

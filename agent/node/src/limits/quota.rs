@@ -16,7 +16,7 @@ use crate::{Caller, Error, Gauge, Server};
 use agent_acl::Resource;
 use agent_config::Quota;
 use agent_rpc::StateUsage;
-use agent_state::entries::rate_limit;
+use agent_state::entries::{ConfigEntry, Kind, rate_limit};
 use agent_state::{Stamped, Store};
 
 /// Memory that a server needs without any state: the log's cache, connections and requests.
@@ -140,7 +140,9 @@ impl StateQuota {
         usage.history_seconds = store
             .revision_settings()
             .map(|settings| settings.max_age.as_secs());
-        let limits = store.entry(rate_limit::KIND, rate_limit::NAME);
+        let limits = store
+            .entry(Kind::RateLimit.as_str(), rate_limit::NAME)
+            .and_then(ConfigEntry::get);
         usage.limited_clients = limits.map_or(0, |entry| rate_limit::client_rates(entry).len());
         usage
     }

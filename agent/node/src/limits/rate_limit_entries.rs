@@ -4,23 +4,25 @@ use std::sync::Arc;
 
 use crate::limits::operation_name;
 use crate::{Limiter, Server};
-use agent_state::entries::rate_limit::{KIND, NAME, RateLimit, client_rates};
-use agent_state::entries::source_limit::{self, source_limits};
+use agent_state::entries::Kind;
+use agent_state::entries::rate_limit::{NAME, RateLimit, client_rates};
+use agent_state::entries::source_limit::source_limits;
 use agent_state::{ConfigEntry, queries};
 
 /// Updates this server's rate limits whenever the config entries change.
 pub(crate) async fn follow_rate_limit_entries(server: Arc<Server>, limiter: Arc<Limiter>) {
     // Changes of entries of any kind wake this query.
-    let query = queries::entries(source_limit::KIND.to_owned());
+    let query = queries::entries(Kind::RequestLimit.into());
     let mut modified = 0;
     loop {
         let store = server.shared.load();
         let index = store.index_of(query.query());
-        let entry = store.entry(KIND, NAME);
-        let limit = entry.and_then(RateLimit::with_priority);
+        let entry = store.entry(Kind::RateLimit.as_str(), NAME);
+        let fields = entry.and_then(ConfigEntry::get);
+        let limit = fields.and_then(RateLimit::with_priority);
         let modify_index = entry.map_or(0, |entry| entry.modify_index);
         if std::mem::replace(&mut modified, modify_index) != modify_index {
-            let clients = entry.map(client_rates).unwrap_or_default();
+            let clients = fields.map(client_rates).unwrap_or_default();
             if clients.is_empty() || limit.is_some() {
                 log(entry, limit.as_ref());
             }

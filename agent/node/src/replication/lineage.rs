@@ -278,7 +278,12 @@ async fn has_other_entries(route: Route<'_>, store: &Store) -> Result<bool, Erro
     }
     // Ignore entries with a fixed name, such as `global`. The name is the same in every cluster, and a rebuilt primary may have
     // created such an entry from its configuration.
-    let is_named = |(kind, _): &(String, String)| !entries::has_fixed_name(kind);
+    let is_named = |(kind, _): &(String, String)| {
+        kind.parse()
+            .ok()
+            .and_then(entries::Kind::fixed_name)
+            .is_none()
+    };
     if own.iter().any(is_named) {
         own.retain(is_named);
     }

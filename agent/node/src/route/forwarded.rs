@@ -19,7 +19,8 @@ use super::stale::LastFound;
 use crate::bounded_cache::MemoryLimit;
 use crate::{Caller, Consistency, Error, Found, ReadOptions, Reply, Route, Router};
 use agent_rpc::Request;
-use agent_state::{NodeInfo, Query};
+use agent_state::entries::Kind;
+use agent_state::{GraphQuery, NodeInfo, Query};
 
 /// A shared blocking query may end early or late by up to its wait time divided by this number. Consul's jitter is similar.
 const TOLERANCE_FRACTION: u32 = 16;
@@ -138,6 +139,10 @@ impl Route<'_> {
             }
             Query::ListedPreparedQuery { .. } => {
                 self.send_read(&Query::PreparedQueries, options).await
+            }
+            Query::Graph(GraphQuery::Intention { .. }) => {
+                let kind = Kind::ServiceIntentions.into();
+                self.send_read(&Query::Entries { kind }, options).await
             }
             _ => Err(refusal),
         }

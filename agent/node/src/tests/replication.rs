@@ -36,7 +36,7 @@ async fn write(node: &Node, name: &str) -> Result<Outcome, Error> {
     let entry = Box::new(ConfigEntry {
         kind: KIND.to_owned(),
         name: name.to_owned(),
-        json: format!(r#"{{"Kind":"{KIND}","Name":"{name}"}}"#),
+        json: format!(r#"{{"Kind":"{KIND}","Name":"{name}"}}"#).into(),
         ..ConfigEntry::default()
     });
     node.write(Command::CheckedEntry(ConfigEntryCommand::Set {

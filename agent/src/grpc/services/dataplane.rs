@@ -1,7 +1,5 @@
 //! `hashicorp.consul.dataplane.DataplaneService`: the information that a dataplane needs to start Envoy.
 
-use std::sync::Arc;
-
 use prost::Message;
 use prost_types::value::Kind;
 use prost_types::{ListValue, NullValue, Struct};
@@ -12,9 +10,8 @@ use uuid::Uuid;
 use super::{check_scope, read_stale, require_any_token};
 use crate::node::Node;
 use agent_acl::{Access, Resource};
-use agent_state::entries::chain::EntryLookup;
-use agent_state::entries::{self, central_config};
-use agent_state::{ConfigEntry, ServicesOfNode, queries};
+use agent_state::entries::{EntryList, Kind as EntryKind, central_config};
+use agent_state::{ServicesOfNode, queries};
 use agent_xds::admin_log as envoy_admin_log;
 
 /// Each value of `DataplaneFeatures`, and whether it is supported: watching servers, signing certificates, Envoy's
@@ -84,9 +81,6 @@ pub(crate) struct BootstrapResponse {
     access_logs: Vec<String>,
 }
 
-/// The config entries that apply to a proxy itself, without those of its upstreams.
-struct Defaults(Vec<Arc<ConfigEntry>>);
-
 /// `GetSupportedDataplaneFeatures`.
 pub(crate) async fn features(node: &Node) -> Result<FeaturesResponse, Status> {
     // This read is made only so that the call is rate-limited. An overloaded server then sends new dataplanes to another server.
@@ -122,8 +116,8 @@ pub(crate) async fn bootstrap_params(
         Some(destination) if service.kind == "connect-proxy" => destination,
         _ => &service.service,
     };
-    let defaults = Defaults::read(&agent.clone().without_rate_limits(), name).await?;
-    let merged = central_config::merged(name, &proxy, &defaults);
+    let defaults = defaults_of(&agent.clone().without_rate_limits(), name).await?;
+    let merged = central_config::merged(name, proxy.clone(), &defaults);
     let log = envoy_admin_log::logger(&merged["AccessLogs"], None);
     let log = log.map_err(|error| Status::failed_precondition(error.to_string()))?;
     let kind = (1..).zip(KINDS).find(|(_, kind)| service.kind == *kind);
@@ -168,28 +162,16 @@ async fn services_of_node(
     found.ok_or_else(not_found)
 }
 
-impl Defaults {
-    async fn read(agent: &Node, service: &str) -> Result<Self, Status> {
-        let mut all = Vec::new();
-        for (kind, name) in [("proxy-defaults", "global"), ("service-defaults", service)] {
-            let query = queries::entry(kind.to_owned(), name.to_owned());
-            all.extend(read_stale(agent, query).await?);
-        }
-        Ok(Self(all))
+/// The `proxy-defaults`, and the `service-defaults` of a service.
+async fn defaults_of(agent: &Node, service: &str) -> Result<EntryList, Status> {
+    let mut all = Vec::new();
+    for (kind, name) in [
+        (EntryKind::ProxyDefaults, "global"),
+        (EntryKind::ServiceDefaults, service),
+    ] {
+        all.extend(read_stale(agent, queries::entry(kind.into(), name.to_owned())).await?);
     }
-}
-
-impl EntryLookup for Defaults {
-    fn find(&self, kind: &str, name: &str) -> Option<Value> {
-        let mut found = self.0.iter().filter(|entry| entry.kind == kind);
-        let found = found.find(|entry| entry.name.eq_ignore_ascii_case(name))?;
-        Some(entries::show(found))
-    }
-
-    fn of_kind(&self, kind: &str) -> Vec<Value> {
-        let found = self.0.iter().filter(|entry| entry.kind == kind);
-        found.map(|entry| entries::show(entry)).collect()
-    }
+    Ok(all.into())
 }
 
 fn to_struct(fields: &Map<String, Value>) -> Struct {

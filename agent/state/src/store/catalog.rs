@@ -5,6 +5,7 @@ mod addresses;
 mod checks;
 mod health_counts;
 mod lookups;
+mod mesh_links;
 mod node_row;
 mod prefetch;
 mod proxies;
@@ -16,6 +17,7 @@ mod summary;
 mod table;
 mod types;
 
+pub use mesh_links::{ProxyMode, ProxyOutline};
 pub use prefetch::{PREFETCH_ROWS, Prefetch, prefetch};
 pub use proxies::RegisteredProxy;
 pub use redaction::SERVERS_SERVICE;

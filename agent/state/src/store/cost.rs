@@ -9,6 +9,8 @@ use super::{
     Answer, KeyFilter, KvEntry, KvRead, KvReader, Query, RestoreCommand, Store, Tables, TxnOp,
     TxnResult, VirtualIpCommand, WriteCommand,
 };
+use crate::entries::Kind;
+use crate::entries::intentions::End;
 
 /// Maximum number of rows of a small query. Evaluating them and encoding them as JSON takes less than a millisecond.
 pub const SMALL_ROWS_MAX: usize = 256;
@@ -22,8 +24,8 @@ const ROW_BYTES: usize = 1024;
 /// For cost estimates, this many service names and tags count as one row.
 const NAMES_PER_ROW: usize = 4;
 
-/// The cost, in rows, of decoding a config entry and compiling its discovery chain.
-const ROWS_PER_ENTRY: usize = 32;
+/// This many bytes of config entries count as one row, for parsing them and compiling the chains that they name.
+const ENTRY_BYTES_PER_ROW: usize = 16;
 
 impl Store {
     /// Whether a query visits more than [`SMALL_ROWS_MAX`] rows.
@@ -63,9 +65,11 @@ impl Store {
             Command::ReapTombstones { .. } => tables.kv.tombstones(),
             Command::SessionDestroy { id } => tables.kv.held_by(id),
             Command::Deregister(Deregister::Node { node }) => tables.catalog.rows_on(node),
-            Command::CheckedEntry(_) => tables.entries.rows.len() * ROWS_PER_ENTRY,
+            Command::CheckedEntry(step) => {
+                tables.entries.bytes_to_check(step) / ENTRY_BYTES_PER_ROW
+            }
             Command::Virtual(VirtualIpCommand::Begin) => {
-                tables.catalog.mesh.len() + tables.entries.rows.len() * ROWS_PER_ENTRY
+                tables.catalog.mesh.len() + tables.entries.rows.count()
             }
             _ => 0,
         };
@@ -80,6 +84,7 @@ impl Tables {
         let lookups = &self.catalog.lookups;
         let nodes = catalog.nodes.len();
         let instances = lookups.instances;
+        let entries_of = |kind: Kind| self.entries.rows.count_of(kind.as_str());
         match query {
             Query::KvList { prefix } => self.kv.rows_of_entries(prefix, filter, enough),
             Query::KvKeys { prefix, separator } => {
@@ -100,7 +105,7 @@ impl Tables {
             | Query::ServiceChecks { service }
             | Query::ServiceHealth { service, .. } => catalog.instance_count(service),
             Query::MeshHealth { service, .. } => {
-                catalog.mesh_count(service) + self.entries.rows.len()
+                catalog.mesh_count(service) + entries_of(Kind::TerminatingGateway)
             }
             Query::NodeServices { node }
             | Query::NodeChecks { node }
@@ -129,14 +134,19 @@ impl Tables {
             | Query::ExportedServices
             | Query::ServiceGroup(_)
             | Query::Graph(GraphQuery::Intentions { .. }) => {
-                catalog.services.len() + self.entries.rows.len()
+                catalog.services.len() + self.entries.rows.count()
             }
-            Query::Entries { .. } | Query::IngressHealth { .. } | Query::Graph(_) => {
-                self.entries.rows.len()
+            Query::Entries { kind } if kind.is_empty() => self.entries.rows.count(),
+            Query::Entries { kind } => self.entries.rows.count_of(kind),
+            Query::Entry { kind, .. } if kind.parse().is_ok_and(Kind::has_status) => {
+                entries_of(Kind::TcpRoute)
             }
-            Query::Entry { kind, .. } if crate::entries::binding::status::has_status(kind) => {
-                self.entries.rows.len()
-            }
+            Query::IngressHealth { .. } => entries_of(Kind::IngressGateway),
+            Query::Graph(GraphQuery::Matching {
+                end: End::Source, ..
+            }) => entries_of(Kind::ServiceIntentions),
+            Query::Graph(GraphQuery::Matching { services, .. }) => services.len(),
+            Query::Graph(GraphQuery::Connection { .. } | GraphQuery::Intention { .. }) => 1,
             Query::Sessions => self.sessions.rows.len(),
             Query::NodeSessions { node } => self
                 .sessions

@@ -2,19 +2,16 @@
 
 use std::sync::Arc;
 
-use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
-
-use serde_json::Value;
 
 use super::command::{Outcome, Refusal};
 use super::query::Answer;
 use super::revisions::Replaced;
 use super::{Change, Indexes, virtual_ips};
-use crate::entries::binding::status;
-use crate::entries::chain::EntryLookup;
+use crate::entries::binding::add_status;
 use crate::entries::consistency::{self, ProposedChange};
-use crate::entries::{self, ConfigEntry, gateways};
+use crate::entries::{ConfigEntry, EntrySet, Kind, Relation};
+use crate::name::fold;
 
 /// A command for config entries. Append only.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,15 +34,20 @@ pub enum ConfigEntryCommand {
     },
 }
 
-const INTENTIONS: &str = entries::intentions::KIND;
-
-type Key = (Arc<str>, Arc<str>);
+impl ConfigEntryCommand {
+    /// The kind and name of the entry.
+    pub fn key(&self) -> (&str, &str) {
+        match self {
+            Self::Set { entry, .. } => (&entry.kind, &entry.name),
+            Self::Delete { kind, name, .. } => (kind, name),
+        }
+    }
+}
 
 /// The table of config entries.
 #[derive(Clone, Default)]
 pub(super) struct Entries {
-    /// By kind, then by name in lower case.
-    pub(super) rows: OrdMap<Key, Arc<ConfigEntry>>,
+    pub(super) rows: EntrySet,
     /// The index of the last change to this table.
     pub(super) index: u64,
     /// The last index that changed a terminating gateway.
@@ -60,56 +62,21 @@ impl PartialEq for Entries {
     }
 }
 
-/// The config entries, optionally with a proposed change applied.
-pub(super) struct View<'a> {
-    rows: &'a Entries,
-    change: Option<(Key, Option<&'a ConfigEntry>)>,
-}
-
-impl<'a> View<'a> {
-    pub(super) fn of(rows: &'a Entries) -> Self {
-        Self { rows, change: None }
-    }
-}
-
-impl EntryLookup for View<'_> {
-    fn find(&self, kind: &str, name: &str) -> Option<Value> {
-        let key = key(kind, name);
-        match &self.change {
-            Some((changed, new)) if *changed == key => new.map(entries::show),
-            _ => self.rows.rows.get(&key).map(|row| entries::show(row)),
-        }
-    }
-
-    fn of_kind(&self, kind: &str) -> Vec<Value> {
-        let changed = self.change.as_ref().map(|(changed, _)| changed);
-        let rows = self.rows.of_kind(kind);
-        let rows = rows
-            .iter()
-            .filter(|row| changed != Some(&key(&row.kind, &row.name)));
-        let mut all: Vec<Value> = rows.map(|row| entries::show(row)).collect();
-        if let Some((changed, Some(new))) = &self.change
-            && *changed.0 == *kind
-        {
-            all.push(entries::show(new));
-        }
-        all
-    }
-}
-
-fn key(kind: &str, name: &str) -> Key {
-    (kind.into(), name.to_lowercase().into())
-}
+type Check = fn(ProposedChange<'_>) -> Result<(), consistency::Error>;
 
 impl Entries {
     pub(super) fn restore(rows: Vec<Arc<ConfigEntry>>, index: u64, gateways: u64) -> Self {
-        let rows = rows.into_iter().map(|row| (key(&row.kind, &row.name), row));
         Self {
-            rows: rows.collect(),
+            rows: rows.into_iter().collect(),
             index,
             gateways,
             beyond_intentions: index,
         }
+    }
+
+    /// Applies a change without looking at other entries.
+    pub(super) fn apply(&mut self, change: &mut Change<'_>, step: &ConfigEntryCommand) -> Outcome {
+        self.apply_if(change, step, |_| Ok(()))
     }
 
     /// As [`Entries::apply`], but refuses a change that would make the entries inconsistent.
@@ -118,150 +85,165 @@ impl Entries {
         change: &mut Change<'_>,
         step: &ConfigEntryCommand,
     ) -> Outcome {
-        let refusal = self.refusal(step, |proposed, _, after| {
-            consistency::check(proposed, after)
-        });
-        refusal.unwrap_or_else(|| self.apply(change, step))
+        self.apply_if(change, step, consistency::check)
     }
 
     /// Returns the refusal if the leader must not propose this change.
     pub(super) fn refuse_proposal(&self, step: &ConfigEntryCommand) -> Option<Outcome> {
-        self.refusal(step, |proposed, before, after| {
-            consistency::check_proposal(proposed, before, after)
-        })
+        let outcome = self
+            .after(step, self.index, consistency::check_proposal)
+            .err();
+        outcome.filter(|outcome| !matches!(outcome, Outcome::Bool(_)))
     }
 
-    /// Runs `check` with the entries before and after a change, and returns the refusal if it fails. Changes without effect, or
-    /// with a failing check-and-set, are not checked.
-    fn refusal(
+    fn apply_if(
+        &mut self,
+        change: &mut Change<'_>,
+        step: &ConfigEntryCommand,
+        check: Check,
+    ) -> Outcome {
+        let after = match self.after(step, change.index, check) {
+            Ok(after) => after,
+            Err(outcome) => return outcome,
+        };
+        let before = std::mem::replace(&mut self.rows, after);
+
+        let (kind, name) = step.key();
+        let name: Arc<str> = fold(name).into();
+        let [old, new] = [&before, &self.rows].map(|rows| rows.row(kind, &name));
+        change.mesh.extend(
+            old.into_iter()
+                .chain(new)
+                .flat_map(|entry| virtual_ips::affected(entry)),
+        );
+        change.replaces(|| {
+            Replaced::Entry(
+                format!("{kind}/{name}").into(),
+                old.map(|old| Arc::new(old.unparsed())),
+            )
+        });
+        if new.is_none() {
+            change.removed_names.push(name.clone());
+        }
+        self.changed(change, kind, name);
+        Outcome::Bool(true)
+    }
+
+    /// The entries after a change at `index`.
+    ///
+    /// # Errors
+    /// The outcome of a command that changes nothing. Only a real change is checked.
+    fn after(
         &self,
         step: &ConfigEntryCommand,
-        check: impl Fn(ProposedChange<'_>, &View<'_>, &View<'_>) -> Result<(), consistency::Error>,
-    ) -> Option<Outcome> {
-        let (key, cas, new) = match step {
-            ConfigEntryCommand::Set { entry, cas } => {
-                (key(&entry.kind, &entry.name), cas, Some(&**entry))
-            }
-            ConfigEntryCommand::Delete { kind, name, cas } => (key(kind, name), cas, None),
-        };
-        let old = self.rows.get(&key);
-        let modified = old.map_or(0, |old| old.modify_index);
-        let same = match (old, new) {
-            (None, None) => true,
-            (Some(old), Some(new)) => (&old.name, &old.json) == (&new.name, &new.json),
-            _ => false,
-        };
-        if same || cas.is_some_and(|cas| cas != modified) {
-            return None;
+        index: u64,
+        check: Check,
+    ) -> Result<EntrySet, Outcome> {
+        let (kind, name) = step.key();
+        let old = self.rows.row(kind, name);
+        let (ConfigEntryCommand::Set { cas, .. } | ConfigEntryCommand::Delete { cas, .. }) = step;
+        if cas.is_some_and(|cas| cas != old.map_or(0, |old| old.modify_index)) {
+            return Err(Outcome::Bool(false));
         }
 
-        let (kind, name) = key.clone();
-        let name = new.map_or(&*name, |new| &new.name);
-        let old = old.map(|old| entries::body(old));
-        let body = new.map(entries::body);
-        let proposed = ProposedChange {
-            kind: &kind,
-            name,
-            old: old.as_ref(),
-            new: body.as_ref(),
-        };
-        let after = View {
-            rows: self,
-            change: Some((key, new)),
-        };
-
-        let why = check(proposed, &View::of(self), &after).err()?;
-        Some(Outcome::refuse(Refusal::InvalidEntry, why.to_string()))
-    }
-
-    pub(super) fn apply(&mut self, change: &mut Change<'_>, step: &ConfigEntryCommand) -> Outcome {
-        let (key, cas) = match step {
-            ConfigEntryCommand::Set { entry, cas } => (key(&entry.kind, &entry.name), *cas),
-            ConfigEntryCommand::Delete { kind, name, cas } => (key(kind, name), *cas),
-        };
-        let name = key.1.clone();
-        let old = self.rows.get(&key);
-        let modified = old.map_or(0, |old| old.modify_index);
-        if cas.is_some_and(|cas| cas != modified) {
-            return Outcome::Bool(false);
-        }
-
-        let replaced = || Replaced::Entry(format!("{}/{name}", key.0).into(), old.cloned());
-        match step {
+        let mut after = self.rows.clone();
+        let name = match step {
             // An equal entry changes nothing and wakes no query.
             ConfigEntryCommand::Set { entry, .. }
-                if old.is_some_and(|old| (&old.name, &old.json) == (&entry.name, &entry.json)) => {}
+                if old.is_some_and(|old| (&old.name, &old.json) == (&entry.name, &entry.json)) =>
+            {
+                return Err(Outcome::Bool(true));
+            }
+            ConfigEntryCommand::Delete { .. } if old.is_none() => return Err(Outcome::Bool(true)),
             ConfigEntryCommand::Set { entry, .. } => {
-                let row = ConfigEntry {
-                    create_index: old.map_or(change.index, |old| old.create_index),
-                    modify_index: change.index,
+                after.insert(Arc::new(ConfigEntry {
+                    create_index: old.map_or(index, |old| old.create_index),
+                    modify_index: index,
                     ..ConfigEntry::clone(entry)
-                };
-                change.mesh.extend(virtual_ips::affected(&row));
-                if let Some(old) = old {
-                    change.mesh.extend(virtual_ips::affected(old));
-                }
-                change.replaces(replaced);
-                let kind = row.kind.clone();
-                self.rows.insert(key, Arc::new(row));
-                self.changed(change, &kind, name);
+                }));
+                name.into()
             }
-            ConfigEntryCommand::Delete { .. } if old.is_none() => {}
-            ConfigEntryCommand::Delete { kind, .. } => {
-                change.replaces(replaced);
-                if let Some(old) = self.rows.remove(&key) {
-                    change.mesh.extend(virtual_ips::affected(&old));
-                }
-                change.removed_names.push(name.clone());
-                self.changed(change, kind, name);
+            ConfigEntryCommand::Delete { .. } => {
+                after.remove(kind, name);
+                fold(name)
             }
+        };
+
+        if let Ok(kind) = kind.parse() {
+            let proposed = ProposedChange {
+                kind,
+                name: &name,
+                before: &self.rows,
+                after: &after,
+            };
+            check(proposed)
+                .map_err(|why| Outcome::refuse(Refusal::InvalidEntry, why.to_string()))?;
         }
-        Outcome::Bool(true)
+        Ok(after)
     }
 
     fn changed(&mut self, change: &mut Change<'_>, kind: &str, name: Arc<str>) {
         self.index = change.index;
-        if kind != INTENTIONS {
+        if *kind != Kind::ServiceIntentions {
             self.beyond_intentions = change.index;
         }
         change.changed_topics.entries();
-        if kind == gateways::TERMINATING {
+        if *kind == Kind::TerminatingGateway {
             self.gateways = change.index;
             change.changed_topics.all_mesh();
             // Wake the queries for the gateway service, because its instances list the virtual IPs of its linked services.
             change.changed_topics.service(name);
-        } else if kind == "service-defaults" {
+        } else if *kind == Kind::ServiceDefaults {
             // Wake the queries for the service, because a `Destination` in this entry links the service to the gateways that have
             // a wildcard.
             change.changed_topics.service(name);
         }
     }
 
-    pub(super) fn find(&self, kind: &str, name: &str) -> Option<&Arc<ConfigEntry>> {
-        self.rows.get(&key(kind, name))
+    /// The size of the entries that the check of a change starts from, in bytes.
+    pub(super) fn bytes_to_check(&self, step: &ConfigEntryCommand) -> usize {
+        let (kind, name) = step.key();
+        let size = |entry: &Arc<ConfigEntry>| entry.json.len();
+        let own = match step {
+            ConfigEntryCommand::Set { entry, .. } => entry.json.len(),
+            ConfigEntryCommand::Delete { .. } => self.rows.row(kind, name).map_or(0, size),
+        };
+        let others: usize = match kind.parse() {
+            Ok(Kind::ProxyDefaults | Kind::ExportedServices) => self.rows.iter().map(size).sum(),
+            _ => {
+                let gateways = self
+                    .rows
+                    .referring(Kind::IngressGateway, Relation::Service, name);
+                self.rows.leading_to(name).chain(gateways).map(size).sum()
+            }
+        };
+        own + others
     }
 
-    /// Entries of a kind, by name. An empty kind means all.
-    pub(super) fn of_kind(&self, kind: &str) -> Vec<Arc<ConfigEntry>> {
+    /// Answers a query for the entries of a kind. An empty kind means all.
+    pub(super) fn list(&self, kind: &str) -> Answer {
         if kind.is_empty() {
-            return self.rows.values().cloned().collect();
+            // These entries get no status, because secondary datacenters store them and compare them with their own.
+            return Answer::Entries(self.rows.iter().cloned().collect());
         }
-        let rows = self.rows.range(key(kind, "")..).map(|(_, row)| row);
-        rows.take_while(|row| row.kind == kind).cloned().collect()
+        self.answer(kind, self.rows.of_kind(kind).cloned().collect())
     }
 
-    /// Builds the answer to a query for entries of one kind, and adds their status if the kind has one. A query for all kinds
-    /// gets no status, because secondary datacenters store that answer and compare it with their own entries.
-    pub(super) fn answer(&self, kind: &str, mut found: Vec<Arc<ConfigEntry>>) -> Answer {
-        if status::has_status(kind) {
-            status::add(&mut found, &View::of(self));
+    /// Answers a query for one entry.
+    pub(super) fn get(&self, kind: &str, name: &str) -> Answer {
+        self.answer(kind, Vec::from_iter(self.rows.row(kind, name).cloned()))
+    }
+
+    fn answer(&self, kind: &str, found: Vec<Arc<ConfigEntry>>) -> Answer {
+        if kind.parse().is_ok_and(Kind::has_status) {
+            return Answer::Entries(add_status(&found, &self.rows));
         }
         Answer::Entries(found)
     }
 
     /// A copy in which every row was last modified at `index`.
     pub(super) fn moved_to(&self, index: u64) -> Self {
-        let rows = self.rows.values().map(|row| {
+        let rows = self.rows.iter().map(|row| {
             Arc::new(ConfigEntry {
                 create_index: row.create_index.min(index),
                 modify_index: index,
@@ -286,7 +268,7 @@ impl Entries {
 
     /// The indexes for a query for one entry of this kind.
     pub(super) fn indexes_of_kind(&self, kind: &str) -> Indexes {
-        if kind == INTENTIONS {
+        if *kind == Kind::ServiceIntentions {
             self.indexes()
         } else {
             self.indexes_without_intentions()

@@ -5,7 +5,6 @@ use serde_json::{Value, json};
 
 use super::Store;
 use super::snapshot::{self, RowSink};
-use crate::entries;
 
 impl Store {
     /// Passes each row to `emit` with the name of its type, and stops at its first error. Indexes and counters are left out.
@@ -30,8 +29,8 @@ impl Store {
                 emit("Register", with("Check", json!(check)))?;
             }
         }
-        for entry in self.tables.entries.rows.values() {
-            emit("ConfigEntry", entries::show(entry))?;
+        for entry in self.tables.entries.rows.iter() {
+            emit("ConfigEntry", entry.show())?;
         }
         snapshot::write_rows(&self.tables, &mut JsonRows(emit))
     }

@@ -4,11 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::entries::View;
 use super::query::{Answer, Query, ServiceGroup};
-use super::{Indexes, Service, ServiceAddress, ServiceHealth, ServiceNode, Tables};
-use crate::entries::gateways::{self, INGRESS, TERMINATING};
-use crate::entries::{self, central_config, chain, consistency};
+use super::{Indexes, Service, ServiceAddress, ServiceHealth, ServiceNode, Tables, topology};
+use crate::entries::gateways::{self, GatewayService, ServiceLookup as _};
+use crate::entries::{ConfigEntry, EntryLookup as _, Kind, central_config, chain, exports};
 
 /// Consul's prefix for the tagged addresses of terminating gateways. It is followed by the name of the service that has the
 /// virtual IP.
@@ -21,26 +20,20 @@ impl Tables {
                 Answer::Chain(self.chain(request).map_err(|error| error.to_string()))
             }
             Query::GatewayServices { gateway } => {
-                let known = self.catalog.known();
-                let view = View::of(&self.entries);
-                Answer::GatewayServices(gateways::services_of(gateway, &view, &known))
+                Answer::GatewayServices(self.gateway_services(gateway))
             }
             Query::IngressHealth {
                 service,
                 tags,
                 passing,
-            } => Answer::ServiceHealth(self.gateway_health(INGRESS, service, tags, *passing)),
+            } => Answer::ServiceHealth(self.gateway_health(
+                Kind::IngressGateway,
+                service,
+                tags,
+                *passing,
+            )),
             Query::Merged(of) => self.merged(self.query(&of.plain())),
-            Query::ExportedServices => {
-                let names: Vec<_> = self
-                    .catalog
-                    .known()
-                    .into_iter()
-                    .map(|known| known.name)
-                    .collect();
-                let exported = consistency::exported_to(&View::of(&self.entries), &names);
-                Answer::ExportedServices(exported.into_iter().collect())
-            }
+            Query::ExportedServices => Answer::ExportedServices(self.exported_services()),
             Query::VirtualIp { service } => {
                 Answer::VirtualIp(self.virtual_ips.find(service).cloned())
             }
@@ -89,6 +82,25 @@ impl Tables {
         Indexes::same(index)
     }
 
+    pub(super) fn gateway_services(&self, gateway: &str) -> Vec<GatewayService> {
+        gateways::services_of(gateway, &self.entries.rows, &self.catalog)
+    }
+
+    /// The exported services with their peers.
+    fn exported_services(&self) -> Vec<(String, Vec<String>)> {
+        let known = self.catalog.services();
+        let names: Vec<&str> = known.iter().map(|known| known.name.as_str()).collect();
+        let exported = exports::with_peers(&self.entries.rows, &names).into_iter();
+        exported
+            .map(|(service, peers)| {
+                (
+                    service.to_owned(),
+                    peers.into_iter().map(str::to_owned).collect(),
+                )
+            })
+            .collect()
+    }
+
     fn names_in(&self, group: ServiceGroup) -> Vec<String> {
         let catalog = &self.catalog;
         if group == ServiceGroup::MeshGateways {
@@ -100,17 +112,12 @@ impl Tables {
         let mut names = BTreeMap::new();
         let addressed = self.virtual_ips.rows.values().map(|row| &*row.service);
         for name in addressed.chain(catalog.mesh.keys().map(|name| &**name)) {
-            let known = catalog.known_one(name).map(|known| known.name);
+            let known = catalog.service(name).map(|known| known.name);
             names.insert(name.to_owned(), known.unwrap_or_else(|| name.to_owned()));
         }
-        let terminating = self.entries.of_kind(TERMINATING);
-        if !terminating.is_empty() {
-            let known = catalog.known();
-            let view = View::of(&self.entries);
-            let rows = terminating
-                .iter()
-                .flat_map(|gateway| gateways::services_of(&gateway.name, &view, &known));
-            let rows = rows.filter(|row| row.kind == TERMINATING);
+        for gateway in self.entries.rows.of_kind(Kind::TerminatingGateway.as_str()) {
+            let rows = self.gateway_services(&gateway.name).into_iter();
+            let rows = rows.filter(|row| row.kind == Kind::TerminatingGateway);
             names.extend(rows.map(|row| (row.service.to_lowercase(), row.service)));
         }
         names.into_values().collect()
@@ -120,25 +127,23 @@ impl Tables {
         let own = self.cluster_id.map(|(id, _)| id);
         let trust_domain = self.ca.cluster_id().or(own).unwrap_or_default();
         let trust_domain = format!("{trust_domain}.consul");
-        let chain = chain::compile(request, &trust_domain, &View::of(&self.entries))?;
-        let ips = self.virtual_ips.find(&request.service);
-        let own = ips.map(|ips| ips.address().to_string());
-        let given = ips.map(|ips| ips.manual.clone());
-        let own = own.into_iter().collect();
-        Ok(chain.show(own, given.unwrap_or_default()).to_string())
+        let mut chain = chain::compile(request, &trust_domain, &self.entries.rows)?;
+        if let Some(ips) = self.virtual_ips.find(&request.service) {
+            chain.auto_virtual_ips = vec![ips.address().to_string()];
+            chain.manual_virtual_ips.clone_from(&ips.manual);
+        }
+        Ok(chain.into_json())
     }
 
     /// Merges a proxy or gateway with central configuration.
     pub(super) fn merge(&self, service: &mut Arc<Service>) {
-        let view = View::of(&self.entries);
         let mesh = service.mesh.as_deref();
         let name = match (service.kind.as_str(), mesh) {
             ("connect-proxy", Some(mesh)) => &mesh.destination,
             (kind, _) if kind.ends_with("-gateway") => &service.service,
             _ => return,
         };
-        let given = mesh.and_then(|mesh| serde_json::from_str(&mesh.proxy).ok());
-        let proxy = central_config::merged(name, &given.unwrap_or_default(), &view);
+        let proxy = central_config::merged(name, topology::proxy(service), &self.entries.rows);
         let mut shown = Service::clone(service);
         shown.mesh.get_or_insert_default().proxy = proxy.to_string();
         *service = Arc::new(shown);
@@ -171,7 +176,7 @@ impl Tables {
         passing: bool,
     ) -> Vec<ServiceHealth> {
         let mut found = self.catalog.mesh_health(service, tags, passing);
-        found.extend(self.gateway_health(TERMINATING, service, tags, passing));
+        found.extend(self.gateway_health(Kind::TerminatingGateway, service, tags, passing));
         self.show_gateway_addresses(found.iter_mut().map(|row| &mut row.service));
         found
     }
@@ -199,7 +204,11 @@ impl Tables {
     pub(super) fn instance_indexes(&self, service: &str) -> Indexes {
         let indexes = self.catalog.service_indexes(service);
         let gateways = self.entries.gateways;
-        if gateways > 0 && self.catalog.is_of_kind(service, TERMINATING) {
+        if gateways > 0
+            && self
+                .catalog
+                .is_of_kind(service, Kind::TerminatingGateway.as_str())
+        {
             Indexes {
                 shown: indexes.shown.max(gateways),
                 changed: indexes.changed.max(gateways),
@@ -216,7 +225,7 @@ impl Tables {
             return;
         }
         let mut known = BTreeMap::new();
-        for service in services.filter(|service| service.kind == TERMINATING) {
+        for service in services.filter(|service| service.kind == Kind::TerminatingGateway) {
             let addresses = known
                 .entry(service.service.clone())
                 .or_insert_with_key(|gateway| self.addresses_behind(gateway));
@@ -229,11 +238,10 @@ impl Tables {
 
     /// The virtual IPs of the services that a terminating gateway names, under Consul's tagged address keys.
     fn addresses_behind(&self, gateway: &str) -> BTreeMap<String, ServiceAddress> {
-        let Some(entry) = self.entries.find(TERMINATING, gateway) else {
+        let Some(entry) = self.entries.rows.find(Kind::TerminatingGateway, gateway) else {
             return BTreeMap::new();
         };
-        let body = entries::body(entry);
-        let addresses = gateways::named_by_terminating(&body).filter_map(|name| {
+        let addresses = gateways::named_by_terminating(entry).filter_map(|name| {
             let address = self.virtual_ips.find(name)?.address().to_string();
             // Connections to any port of this address go through the gateway.
             let address = ServiceAddress { address, port: 0 };
@@ -246,7 +254,12 @@ impl Tables {
     pub(super) fn mesh_health_indexes(&self, service: &str) -> Indexes {
         let mut indexes = self.catalog.mesh_indexes(service);
         indexes.changed = indexes.changed.max(self.entries.gateways);
-        if !self.entries.of_kind(TERMINATING).is_empty() {
+        if self
+            .entries
+            .rows
+            .count_of(Kind::TerminatingGateway.as_str())
+            > 0
+        {
             // Include the indexes of the service and of config entries, because a gateway with a wildcard covers services outside
             // the mesh, and the destinations of `service-defaults`.
             let own = self.catalog.service_indexes(service).changed;
@@ -254,25 +267,21 @@ impl Tables {
             indexes.changed = indexes.changed.max(own).max(entries.changed);
             indexes.shown = indexes.shown.max(entries.shown);
         }
-        for gateway in self.gateways(TERMINATING, service) {
-            let changed = self.catalog.service_indexes(&gateway).changed;
+        for gateway in self.gateways(Kind::TerminatingGateway, service) {
+            let changed = self.catalog.service_indexes(&gateway.name).changed;
             indexes.changed = indexes.changed.max(changed);
         }
         indexes.shown = indexes.shown.max(indexes.changed);
         indexes
     }
 
-    fn gateways(&self, kind: &str, service: &str) -> Vec<String> {
-        if self.entries.of_kind(kind).is_empty() {
-            return Vec::new();
-        }
-        let known = self.catalog.known_one(service);
-        gateways::gateways_for(kind, service, &View::of(&self.entries), known.as_ref())
+    fn gateways(&self, kind: Kind, service: &str) -> Vec<&ConfigEntry> {
+        gateways::gateways_for(kind, service, &self.entries.rows, &self.catalog)
     }
 
     fn gateway_health(
         &self,
-        kind: &str,
+        kind: Kind,
         service: &str,
         tags: &[String],
         passing: bool,
@@ -280,7 +289,7 @@ impl Tables {
         let gateways = self.gateways(kind, service);
         let instances = gateways
             .iter()
-            .flat_map(|gateway| self.catalog.health(gateway, tags, passing));
+            .flat_map(|gateway| self.catalog.health(&gateway.name, tags, passing));
         // Filter by kind, because a service of another kind may have the gateway's name.
         instances
             .filter(|instance| instance.service.kind == kind)

@@ -6,13 +6,12 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::entries::View;
 use super::query::Answer;
 use super::{Indexes, ServiceHealth, Tables};
-use crate::entries::ConfigEntry;
-use crate::entries::gateways::{self, GatewayService};
+use crate::entries::gateways::GatewayService;
 use crate::entries::intentions::{self, ANY, Decision, End};
-use crate::topology::{self, CONNECT_PROXY, Link, MeshCatalog, TopologyRequest};
+use crate::entries::{ConfigEntry, Kind, central_config};
+use crate::topology::{self, CONNECT_PROXY, Link, TopologyRequest};
 
 /// A query for the service topology. Servers forward it over RPC, so its wire format is append only.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,7 +28,7 @@ pub enum GraphQuery {
         /// The gateway's name; case does not matter.
         gateway: String,
     },
-    /// The decision of the intentions on connections from one service to another. Release 0.1.0 does not support this query.
+    /// The decision of the intentions on connections from one service to another.
     Connection {
         /// The name of the source service.
         source: String,
@@ -37,12 +36,17 @@ pub enum GraphQuery {
         destination: String,
     },
     /// The intentions that apply to the given services, as config entries that contain only those intentions. Answered with
-    /// [`Answer::Entries`]. Release 0.1.0 does not support this query.
+    /// [`Answer::Entries`].
     Matching {
         /// Whether the services are matched as sources or as destinations.
         end: End,
         /// The service names.
         services: Vec<String>,
+    },
+    /// The entries that have an intention with this ID. Answered with [`Answer::Entries`].
+    Intention {
+        /// The ID.
+        id: String,
     },
 }
 
@@ -105,6 +109,11 @@ impl Tables {
                 source,
                 destination,
             } => Answer::Graph(GraphAnswer::Connection(self.decision(source, destination))),
+            GraphQuery::Intention { id } => Answer::Entries(
+                intentions::with_id(&self.entries.rows, id)
+                    .cloned()
+                    .collect(),
+            ),
             GraphQuery::Matching { end, services } => {
                 Answer::Entries(self.matching_intentions(*end, services))
             }
@@ -122,19 +131,14 @@ impl Tables {
             }
             GraphQuery::Gateway { .. } => entries.max(catalog.any()),
             GraphQuery::Intentions { .. } => entries.max(catalog.services),
-            GraphQuery::Connection { .. } | GraphQuery::Matching { .. } => entries,
+            GraphQuery::Connection { .. }
+            | GraphQuery::Matching { .. }
+            | GraphQuery::Intention { .. } => entries,
         })
     }
 
     fn service_topology(&self, request: &TopologyRequest) -> ServiceTopology {
-        let addressed = self.virtual_ips.rows.values();
-        let addressed = addressed.map(|row| row.service.clone()).collect();
-        let mut catalog = MeshCatalog::new(self.catalog.known(), addressed);
-        self.catalog
-            .every_service()
-            .for_each(|service| catalog.add(service, &View::of(&self.entries)));
-        let intentions = intentions::all(&self.entries.of_kind(intentions::KIND));
-        let drawn = topology::topology(request, &catalog, &intentions, &View::of(&self.entries));
+        let drawn = topology::topology(request, self);
         ServiceTopology {
             protocol: drawn.protocol,
             transparent: drawn.transparent,
@@ -147,6 +151,8 @@ impl Tables {
         let mut instances = Vec::new();
         let mut taken = BTreeSet::new();
         for link in &links {
+            // Of the merged configuration, the view shows only the mode.
+            let has_central_mode = !central_config::mode(&link.name, &self.entries.rows).is_empty();
             let own = self.catalog.health(&link.name, &[], false);
             let mesh = self.catalog.mesh_health(&link.name, &[], false);
             let sidecars = mesh.into_iter();
@@ -154,17 +160,14 @@ impl Tables {
             for mut instance in own.into_iter().chain(sidecars) {
                 // Skip duplicates, because a proxy may also be listed as a service of its own.
                 if taken.insert((instance.node.node.clone(), instance.service.id.clone())) {
-                    self.merge(&mut instance.service);
+                    if has_central_mode {
+                        self.merge(&mut instance.service);
+                    }
                     instances.push(instance);
                 }
             }
         }
         TopologySide { links, instances }
-    }
-
-    fn gateway_services(&self, gateway: &str) -> Vec<GatewayService> {
-        let known = self.catalog.known();
-        gateways::services_of(gateway, &View::of(&self.entries), &known)
     }
 
     fn behind(&self, gateway: &str) -> Vec<GatewayBackend> {
@@ -196,24 +199,24 @@ impl Tables {
     }
 
     fn matching_intentions(&self, end: End, services: &[String]) -> Vec<Arc<ConfigEntry>> {
-        let is_wanted = |name: &str| name == ANY || services.iter().any(|service| service == name);
         match end {
             End::Destination => {
                 let names = services.iter().map(|name| name.to_lowercase());
                 let names: BTreeSet<String> = names.chain([ANY.to_owned()]).collect();
                 self.intentions_to(names.iter().map(String::as_str))
             }
-            End::Source => (self.entries.of_kind(intentions::KIND).into_iter())
-                .filter_map(|entry| intentions::with_sources(&entry, is_wanted))
-                .map(Arc::new)
-                .collect(),
+            End::Source => intentions::from_sources(&self.entries.rows, services),
         }
     }
 
     /// The intentions for these destinations.
     fn intentions_to<'a>(&self, names: impl IntoIterator<Item = &'a str>) -> Vec<Arc<ConfigEntry>> {
         let names = names.into_iter();
-        let found = names.filter_map(|name| self.entries.find(intentions::KIND, name));
+        let found = names.filter_map(|name| {
+            self.entries
+                .rows
+                .row(Kind::ServiceIntentions.as_str(), name)
+        });
         found.cloned().collect()
     }
 }

@@ -221,7 +221,7 @@ pub(super) fn write_rows<S: RowSink>(tables: &Tables, pieces: &mut S) -> Result<
     pieces.rows(COORDINATES, coordinates.rows.values())?;
     let index = Some(coordinates.index).filter(|index| *index > 0);
     pieces.rows(COORDINATES_INDEX, index)?;
-    pieces.rows(ENTRIES, entries.rows.values())?;
+    pieces.rows(ENTRIES, entries.rows.iter())?;
     let index = Some(entries.index).filter(|index| *index > 0);
     pieces.rows(ENTRIES_INDEX, index)?;
     let index = Some(entries.gateways).filter(|index| *index > 0);
@@ -295,7 +295,7 @@ pub(super) fn sizes(tables: &Tables) -> Vec<(&'static str, usize, usize)> {
         ("Session", of(sessions.rows.values())),
         ("Autopilot", of(autopilot)),
         ("PreparedQuery", of(prepared.rows.values())),
-        ("ConfigEntry", of(entries.rows.values())),
+        ("ConfigEntry", of(entries.rows.iter())),
         ("FreeVirtualIP", of(virtual_ips.free.iter())),
         ("ServiceVirtualIP", of(virtual_ips.rows.values())),
         ("ConnectCA", of(ca.roots.iter())),

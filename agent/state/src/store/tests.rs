@@ -25,19 +25,19 @@ mod txn;
 mod writes;
 
 /// A store with a clock that advances with the index.
-struct Fixture {
-    store: Store,
+pub(super) struct Fixture {
+    pub(super) store: Store,
 }
 
 impl Fixture {
-    fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self {
             store: Store::default(),
         }
     }
 
     /// Applies a command at the next index.
-    fn apply(&mut self, command: Command) -> Outcome {
+    pub(super) fn apply(&mut self, command: Command) -> Outcome {
         let index = self.store.last_index() + 1;
         let stamped = Stamped {
             unix_ms: index * 1000,
@@ -77,7 +77,12 @@ impl Fixture {
         assert_eq!(outcome, Outcome::Done);
     }
 
-    fn register(&mut self, node: &str, services: Vec<Service>, checks: Vec<Check>) -> Outcome {
+    pub(super) fn register(
+        &mut self,
+        node: &str,
+        services: Vec<Service>,
+        checks: Vec<Check>,
+    ) -> Outcome {
         self.apply(Command::Register(Box::new(Register {
             node: Node {
                 node: node.into(),

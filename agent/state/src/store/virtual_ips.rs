@@ -4,7 +4,6 @@
 //! a router, a splitter or a resolver, or if a terminating gateway names it. Virtual IPs are assigned only after the leader has
 //! proposed [`VirtualIpCommand::Begin`], so that replaying an older log gives the same state as before.
 
-use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
@@ -13,9 +12,9 @@ use serde::{Deserialize, Serialize};
 
 use super::command::Outcome;
 use super::{Change, Indexes, Tables};
-use crate::entries::ConfigEntry;
-use crate::entries::{self, gateways};
-use crate::topology;
+use crate::entries::intentions::ANY;
+use crate::entries::model::ProxyDefaults;
+use crate::entries::{ConfigEntry, EntryLookup as _, Kind, Relation, gateways};
 
 /// Key of the virtual IP in a service's tagged addresses. Same key as in Consul.
 pub const CONSUL_VIRTUAL: &str = "consul-virtual";
@@ -23,12 +22,10 @@ pub const CONSUL_VIRTUAL: &str = "consul-virtual";
 const BASE: u32 = 240 << 24;
 /// The highest offset: the address before 255.255.255.255.
 const LAST: u32 = u32::MAX - 1 - BASE;
-/// Kinds of config entries that make a service part of the mesh.
-const CHAIN: [&str; 3] = ["service-router", "service-splitter", "service-resolver"];
 
 /// Kinds of config entries that let a service keep its virtual IP after it leaves the mesh, once [`VirtualIpCommand::Retain`] has
 /// been applied. Source: Consul.
-const RETAINING: [&str; 2] = ["service-defaults", "service-intentions"];
+const RETAINING: [Kind; 2] = [Kind::ServiceDefaults, Kind::ServiceIntentions];
 
 /// The virtual IP of a service.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -239,14 +236,9 @@ impl Tables {
             VirtualIpCommand::Begin => {
                 self.virtual_ips.counters.begun = true;
                 change.mesh.extend(self.catalog.mesh.keys().cloned());
-                for kind in CHAIN {
-                    let named = self.entries.of_kind(kind);
-                    let names = named.iter().map(|row| Arc::from(row.name.to_lowercase()));
-                    change.mesh.extend(names);
-                }
-                for gateway in self.entries.of_kind(gateways::TERMINATING) {
-                    change.mesh.extend(named_by(&gateway));
-                }
+                change
+                    .mesh
+                    .extend(self.entries.rows.iter().flat_map(|entry| affected(entry)));
                 Outcome::Done
             }
             VirtualIpCommand::Retain => {
@@ -285,50 +277,37 @@ impl Tables {
     }
 
     fn is_retained(&self, service: &Arc<str>) -> bool {
-        let has = |kind: &&str| self.entries.find(kind, service).is_some();
+        let has = |kind: &Kind| self.entries.rows.find(*kind, service).is_some();
         self.retains_virtual_ips
             && (self.catalog.services.contains_key(service) || RETAINING.iter().any(has))
     }
 
     /// Whether a config entry or a registration turns transparent proxies on.
     pub(super) fn has_transparent_mode(&self) -> bool {
-        // The substring test avoids parsing most rows.
-        let is_on = |json: &str| {
-            json.contains("\"transparent\"")
-                && topology::is_transparent(&serde_json::from_str(json).unwrap_or_default())
-        };
-        let mut proxies = self
-            .catalog
-            .every_service()
-            .filter_map(|service| service.mesh.as_ref());
-        self.entries.rows.values().any(|row| is_on(&row.json))
-            || proxies.any(|mesh| is_on(&mesh.proxy))
+        let entries = &self.entries.rows;
+        let mut of_services =
+            entries.referring(Kind::ServiceDefaults, Relation::TransparentMode, "");
+        self.catalog.lookups.links.transparent_proxies > 0
+            || of_services.next().is_some()
+            || entries
+                .only::<ProxyDefaults>()
+                .is_some_and(|global| global.mode == "transparent")
     }
 
     fn is_in_mesh(&self, service: &Arc<str>) -> bool {
-        let has = |kind: &&str| self.entries.find(kind, service).is_some();
-        self.catalog.mesh.contains_key(service)
-            || CHAIN.iter().any(has)
-            || self
-                .entries
-                .of_kind(gateways::TERMINATING)
-                .iter()
-                .any(|gateway| named_by(gateway).contains(service))
+        let entries = &self.entries.rows;
+        let is_linked = || {
+            let mut gateways =
+                entries.referring(Kind::TerminatingGateway, Relation::Service, service);
+            &**service != ANY && gateways.next().is_some()
+        };
+        self.catalog.mesh.contains_key(service) || entries.has_chain(service) || is_linked()
     }
 }
 
-/// Services whose virtual IP may depend on a config entry.
-pub(super) fn affected(entry: &ConfigEntry) -> BTreeSet<Arc<str>> {
-    match entry.kind.as_str() {
-        gateways::TERMINATING => named_by(entry),
-        kind if CHAIN.contains(&kind) => BTreeSet::from([entry.name.to_lowercase().into()]),
-        _ => BTreeSet::new(),
-    }
-}
-
-/// Services that a terminating gateway names, in lower case.
-fn named_by(gateway: &ConfigEntry) -> BTreeSet<Arc<str>> {
-    let body = entries::body(gateway);
-    let names = gateways::named_by_terminating(&body);
-    names.map(|name| Arc::from(name.to_lowercase())).collect()
+/// Services whose virtual IP may depend on a config entry, in lower case.
+pub(super) fn affected(entry: &ConfigEntry) -> impl Iterator<Item = Arc<str>> {
+    let is_chain = Kind::CHAIN.iter().any(|kind| entry.kind == *kind);
+    let names = gateways::named_by_terminating(entry).chain(is_chain.then_some(&*entry.name));
+    names.map(|name| name.to_lowercase().into())
 }

@@ -1,4 +1,4 @@
-//! Clusters: how their endpoints are found, and their limits and load balancers.
+//! Clusters: how their endpoints are found, and their load balancers.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -12,21 +12,16 @@ use crate::encode::Kind;
 use crate::facts::Need;
 use crate::fields::{Fields as _, extend, seconds};
 use crate::instances::{Network, Selection, Source};
-use crate::model::{Limits, LoadBalancer, PassiveHealthCheck, Subset};
+use crate::values::positive;
+use agent_state::entries::model::{LoadBalancer, Subset};
 use agent_state::{CheckStatus, ServiceGroup};
 
 /// Default connect timeout, as in Consul.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A cluster that has no endpoints yet.
-pub(crate) fn new(
-    name: &str,
-    connect_timeout: Option<impl Into<Duration>>,
-    protocol: Protocol,
-) -> Value {
-    let timeout = connect_timeout
-        .map(Into::into)
-        .filter(|timeout| !timeout.is_zero());
+pub(crate) fn new(name: &str, connect_timeout: Option<Duration>, protocol: Protocol) -> Value {
+    let timeout = connect_timeout.filter(|timeout| !timeout.is_zero());
     let mut cluster =
         json!({"name": name, "connect_timeout": seconds(timeout.unwrap_or(CONNECT_TIMEOUT))});
     if protocol.is_http2() {
@@ -61,14 +56,14 @@ pub(crate) fn set_balancer(cluster: &mut Value, balancer: &LoadBalancer) {
     let ring = &balancer.ring_hash_config;
     let more = match balancer.policy.as_str() {
         "least_request" => {
-            let choices = balancer.least_request_config.choice_count;
+            let choices = positive(balancer.least_request_config.choice_count);
             json!({"lb_policy": "LEAST_REQUEST", "least_request_lb_config": {"choice_count": choices}})
         }
         "ring_hash" => json!({
             "lb_policy": "RING_HASH",
             "ring_hash_lb_config": {
-                "minimum_ring_size": ring.minimum_ring_size,
-                "maximum_ring_size": ring.maximum_ring_size,
+                "minimum_ring_size": positive(ring.minimum_ring_size),
+                "maximum_ring_size": positive(ring.maximum_ring_size),
             },
         }),
         "maglev" => json!({"lb_policy": "MAGLEV"}),
@@ -76,32 +71,6 @@ pub(crate) fn set_balancer(cluster: &mut Value, balancer: &LoadBalancer) {
         _ => return,
     };
     extend(cluster, more);
-}
-
-/// Applies `Limits` and `PassiveHealthCheck` of an upstream.
-pub(crate) fn set_limits(cluster: &mut Value, limits: &Limits, check: Option<&PassiveHealthCheck>) {
-    let mut thresholds = json!({});
-    let given = json!({
-        "max_connections": limits.max_connections,
-        "max_pending_requests": limits.max_pending_requests,
-        "max_requests": limits.max_concurrent_requests,
-    });
-    extend(&mut thresholds, given);
-    if thresholds != json!({}) {
-        cluster["circuit_breakers"] = json!({"thresholds": [thresholds]});
-    }
-    cluster["outlier_detection"] = match check {
-        None => json!({}),
-        Some(check) => json!({
-            "interval": check.interval.map(seconds),
-            "consecutive_5xx": check.consecutive_5xx.or(check.max_failures),
-            "enforcing_consecutive_5xx": check.enforcing_consecutive_5xx,
-            "consecutive_gateway_failure": check.consecutive_gateway_failure,
-            "enforcing_consecutive_gateway_failure": check.enforcing_consecutive_gateway_failure,
-            "max_ejection_percent": check.max_ejection_percent,
-            "base_ejection_time": check.base_ejection_time.map(seconds),
-        }),
-    };
 }
 
 /// The instances of a subset of a resolver.

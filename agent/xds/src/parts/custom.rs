@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use crate::encode::{self, Error, Kind, TYPE_PREFIX};
 use crate::facts::View;
 use crate::fields::Fields as _;
-use crate::model::Settings;
+use crate::registration::Settings;
 
 const TRACING: &str = "type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager.Tracing";
 

@@ -8,6 +8,7 @@ use super::{Protocol, extension, typed};
 use crate::config::Builder;
 use crate::encode::{Kind, chain_name};
 use crate::fields::{Fields as _, extend};
+use crate::values::non_empty;
 
 const HTTP_RBAC: &str = "envoy.filters.http.rbac";
 
@@ -135,10 +136,10 @@ impl Builder<'_> {
         let normalization = json!({
             "normalize_path": !settings.insecure_disable_path_normalization,
             "merge_slashes": settings.merge_slashes.then_some(true),
-            "path_with_escaped_slashes_action": settings.path_with_escaped_slashes_action,
+            "path_with_escaped_slashes_action": non_empty(&settings.path_with_escaped_slashes_action),
         });
         extend(manager, normalization);
-        if let Some(action) = settings.headers_with_underscores_action.as_deref() {
+        if let Some(action) = non_empty(&settings.headers_with_underscores_action) {
             manager["common_http_protocol_options"]["headers_with_underscores_action"] =
                 action.into();
         }

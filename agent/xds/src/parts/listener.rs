@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use super::{Protocol, custom, extension, mistakes, socket_address};
 use crate::config::Builder;
 use crate::fields::extend;
+use crate::values::non_empty;
 
 pub(crate) const CONNECTION_MANAGER: &str = "envoy.filters.network.http_connection_manager";
 
@@ -166,7 +167,8 @@ impl<'a> Builder<'a> {
             );
         }
         let named = settings.envoy_gateway_bind_addresses.as_ref();
-        for (name, bind) in named.unwrap_or(&settings.envoy_mesh_gateway_bind_addresses) {
+        let named = named.or(settings.envoy_mesh_gateway_bind_addresses.as_ref());
+        for (name, bind) in named.into_iter().flat_map(|named| named.iter()) {
             all.push((name, &bind.address, bind.port));
         }
 
@@ -206,7 +208,7 @@ impl<'a> Builder<'a> {
             return None;
         }
 
-        let format = match (logs.json_format.as_deref(), &logs.text_format) {
+        let format = match (non_empty(&logs.json_format), non_empty(&logs.text_format)) {
             (None, Some(text)) => {
                 let line = format!("{}\n", text.strip_suffix('\n').unwrap_or(text));
                 json!({"text_format_source": {"inline_string": line}})
@@ -215,7 +217,7 @@ impl<'a> Builder<'a> {
         };
 
         let (message, path) = match logs.r#type.as_str() {
-            "file" => ("file.v3.FileAccessLog", logs.path.as_ref()),
+            "file" => ("file.v3.FileAccessLog", non_empty(&logs.path)),
             "stderr" => ("stream.v3.StderrAccessLog", None),
             _ => ("stream.v3.StdoutAccessLog", None),
         };

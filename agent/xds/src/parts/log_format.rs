@@ -5,8 +5,10 @@ use serde_json::Value;
 
 use super::listener::NO_LOG_FIELDS;
 use super::mistakes;
-use crate::model::{AccessLogs, Read as _};
+use crate::values::non_empty;
 use agent_state::entries::envoy_syntax::variables;
+use agent_state::entries::lenient;
+use agent_state::entries::model::AccessLogs;
 
 /// Variables without an argument that every supported Envoy version knows. The list may be incomplete, so a listener is sent even
 /// if its format has other variables.
@@ -40,20 +42,20 @@ const WITH_ARGUMENT: &str = "\
 
 /// The reason why Envoy may reject the `AccessLogs` of a proxy, if there is one.
 pub fn access_log_problem(logs: &Value) -> Option<String> {
-    problem(&AccessLogs::from_json(logs))
+    problem(&lenient::read(logs.clone()).0)
 }
 
 pub(crate) fn problem(logs: &AccessLogs) -> Option<String> {
     if let Some(mistake) = mistakes::in_logs(logs) {
         return Some(mistake.to_owned());
     }
-    let (field, format) = match (&logs.json_format, &logs.text_format) {
+    let (field, format) = match (non_empty(&logs.json_format), non_empty(&logs.text_format)) {
         _ if !logs.enabled => return None,
         (Some(json), _) => match serde_json::from_str(json) {
             Ok(fields @ Value::Object(_)) => ("JSONFormat", fields),
             _ => return Some(NO_LOG_FIELDS.to_owned()),
         },
-        (None, text) => ("TextFormat", text.as_deref()?.into()),
+        (None, text) => ("TextFormat", text?.into()),
     };
     let unknown = find_unknown(&format)?;
     Some(format!(

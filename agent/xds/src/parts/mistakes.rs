@@ -6,9 +6,14 @@
 use serde_json::{Value, json};
 
 use crate::fields::Fields as _;
-use crate::model::{AccessLogs, Chain, HashPolicy, Headers, HttpMatch, LoadBalancer, Route};
+use crate::values::{non_empty, positive};
+use agent_state::entries::chain::Chain;
 use agent_state::entries::envoy_syntax::{
     check_header_change, check_regex, is_one_line, variables,
+};
+use agent_state::entries::model::{
+    AccessLogs, HashPolicy, HeaderMatch, HeaderModifiers, HttpPermission, LoadBalancer,
+    QueryParamMatch, Route, Split,
 };
 
 /// Envoy's limits and defaults.
@@ -30,20 +35,32 @@ const COMMON_VARIABLES: [&str; 10] = [
     "UPSTREAM_REMOTE_ADDRESS",
 ];
 
-/// The reason why Envoy would reject this match, if there is one.
-pub(crate) fn in_match(http: &HttpMatch) -> Option<String> {
-    let values = || http.header.iter().chain(&http.query_param);
-    let mut patterns = values()
-        .flat_map(|matcher| &matcher.regex)
-        .chain(&http.path_regex);
+/// The reason why Envoy would reject the `HTTP` block of a permission, if there is one.
+pub(crate) fn in_permission(http: &HttpPermission) -> Option<String> {
+    in_match(&http.path_regex, &http.header, &[])
+}
+
+fn in_match(
+    path_regex: &str,
+    headers: &[HeaderMatch],
+    parameters: &[QueryParamMatch],
+) -> Option<String> {
+    let mut patterns = headers
+        .iter()
+        .map(|header| header.regex.as_str())
+        .chain(parameters.iter().map(|parameter| parameter.regex.as_str()))
+        .chain([path_regex])
+        .filter_map(non_empty);
     let invalid = patterns.find_map(|pattern| {
         let why = check_regex(pattern).err()?;
         Some(format!(
             "{pattern:?} is not a valid regular expression: {why}"
         ))
     });
-    let has_bad_name = http.header.iter().any(|header| !is_one_line(&header.name))
-        || (http.query_param.iter()).any(|param| param.name.len() > PARAMETER_BYTES_MAX);
+    let has_bad_name = headers.iter().any(|header| !is_one_line(&header.name))
+        || parameters
+            .iter()
+            .any(|param| param.name.len() > PARAMETER_BYTES_MAX);
     invalid.or_else(|| {
         has_bad_name.then(|| "the name of a header or query parameter is not valid".to_owned())
     })
@@ -51,13 +68,9 @@ pub(crate) fn in_match(http: &HttpMatch) -> Option<String> {
 
 /// The reason why this route of a router has to be omitted, if there is one.
 pub(crate) fn in_route(route: &Route) -> Option<String> {
-    if route
-        .destination
-        .prefix_rewrite
-        .as_deref()
-        .is_none_or(is_one_line)
-    {
-        in_match(&route.r#match.http)
+    let http = &route.r#match.http;
+    if is_one_line(&route.destination.prefix_rewrite) {
+        in_match(&http.path_regex, &http.header, &http.query_param)
     } else {
         Some("its PrefixRewrite has a line break".to_owned())
     }
@@ -99,24 +112,32 @@ pub(crate) fn of_routes<'a>(routes: impl Iterator<Item = &'a Route>) -> Vec<Stri
         Some(why) => vec![format!("Routes[{at}] is left out, because {why}")],
         None => of_headers(
             &format!("Routes[{at}].Destination"),
-            &route.destination.headers,
+            &route.destination.request_headers,
+            &route.destination.response_headers,
         ),
     };
     routes.enumerate().flat_map(of_route).collect()
 }
 
-pub(crate) fn of_splits<'a>(splits: impl Iterator<Item = &'a Headers>) -> Vec<String> {
-    let of_split = |(at, headers)| of_headers(&format!("Splits[{at}]"), headers);
+pub(crate) fn of_splits<'a>(splits: impl Iterator<Item = &'a Split>) -> Vec<String> {
+    let of_split = |(at, split): (usize, &Split)| {
+        of_headers(
+            &format!("Splits[{at}]"),
+            &split.request_headers,
+            &split.response_headers,
+        )
+    };
     splits.enumerate().flat_map(of_split).collect()
 }
 
-pub(crate) fn of_headers(place: &str, headers: &Headers) -> Vec<String> {
+pub(crate) fn of_headers(
+    place: &str,
+    request: &HeaderModifiers,
+    response: &HeaderModifiers,
+) -> Vec<String> {
     let mut found = Vec::new();
-    for (field, changes) in [
-        ("RequestHeaders", &headers.request_headers),
-        ("ResponseHeaders", &headers.response_headers),
-    ] {
-        let written = changes.add.iter().chain(&changes.set);
+    for (field, changes) in [("RequestHeaders", request), ("ResponseHeaders", response)] {
+        let written = changes.add.iter().chain(changes.set.iter());
         let written = written.map(|(name, value)| (name, value.as_str()));
         let all = written.chain(changes.remove.iter().map(|name| (name, "")));
         let reasons = all.filter_map(|(name, value)| check_header_change(name, value).err());
@@ -134,14 +155,14 @@ pub(crate) fn of_balancer(balancer: &LoadBalancer) -> Vec<String> {
         .map(|(at, _)| format!("LoadBalancer.HashPolicies[{at}] is left out: set its FieldValue"))
         .collect();
     let ring = &balancer.ring_hash_config;
-    let min = ring.minimum_ring_size.map_or(RING_SIZE_DEFAULT, u32::from);
-    let max = ring.maximum_ring_size.map_or(RING_SIZE_MAX, u32::from);
-    let choices = balancer.least_request_config.choice_count.map(u32::from);
+    let min = positive(ring.minimum_ring_size).map_or(RING_SIZE_DEFAULT, u32::from);
+    let max = positive(ring.maximum_ring_size).map_or(RING_SIZE_MAX, u32::from);
+    let choices = balancer.least_request_config.choice_count;
     let remedy = match balancer.policy.as_str() {
         "ring_hash" if min > max || max > RING_SIZE_MAX => {
             format!("MaximumRingSize must be between MinimumRingSize ({min}) and {RING_SIZE_MAX}")
         }
-        "least_request" if choices == Some(1) => "ChoiceCount must be at least 2".to_owned(),
+        "least_request" if choices == 1 => "ChoiceCount must be at least 2".to_owned(),
         _ => return found,
     };
     found.push(format!(
@@ -167,11 +188,11 @@ pub(crate) fn of_chain(chain: &Chain) -> impl Iterator<Item = String> {
 
 /// Why access logs are off, if they are enabled but cannot be written.
 pub(crate) fn in_logs(logs: &AccessLogs) -> Option<&'static str> {
-    let text = logs.text_format.as_ref();
-    if logs.enabled && logs.r#type == "file" && logs.path.is_none() {
+    let text = non_empty(&logs.text_format);
+    if logs.enabled && logs.r#type == "file" && logs.path.is_empty() {
         return Some("AccessLogs has no effect: set its Path");
     }
-    let uses_text = logs.enabled && logs.json_format.is_none();
+    let uses_text = logs.enabled && logs.json_format.is_empty();
     (uses_text && text.is_some_and(|text| variables(text).is_none()))
         .then_some("AccessLogs has no effect: write `%%` for `%` in its TextFormat")
 }

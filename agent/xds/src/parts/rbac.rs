@@ -11,8 +11,11 @@ use super::route::{header_matchers, regex};
 use super::{mistakes, patterns};
 use crate::config::Builder;
 use crate::facts::Need;
-use crate::model::{Action, Extension, HttpMatch, Permission, ServiceIntentions, Source};
+use crate::values::non_empty;
 use agent_state::entries::intentions::ANY;
+use agent_state::entries::model::{
+    Extension, HttpPermission, Permission, ServiceIntentions, Source,
+};
 use agent_types::percent::{SEGMENT, encode};
 
 /// Maximum number of permissions for one source. The rules grow quadratically, because each allow permission repeats the deny
@@ -22,6 +25,9 @@ const PERMISSIONS_MAX: usize = 256;
 /// The methods of HTTP and its common extensions. Any other method is taken for a typo.
 pub(crate) const METHODS: &str = "\
     GET HEAD POST PUT PATCH DELETE CONNECT OPTIONS TRACE QUERY PURGE PROPFIND PROPPATCH MKCOL COPY MOVE LOCK UNLOCK REPORT SEARCH";
+
+/// The extension of Consul that authorizes requests.
+const EXTERNAL_AUTHORIZATION: &str = "builtin/ext-authz";
 
 /// The sources that may connect to a service.
 pub(crate) struct Intentions<'a> {
@@ -68,16 +74,16 @@ impl<'a> Builder<'a> {
 
         // Precedence: the service's own entry comes before the entry for all destinations, and a named source before the wildcard
         // source.
-        let (wild, own): (Vec<_>, Vec<_>) = entries.iter().partition(|entry| entry.name == ANY);
+        let (wild, own): (Vec<_>, Vec<_>) = entries.into_iter().partition(|(to, _)| *to == ANY);
         let mut seen = BTreeSet::new();
-        for entry in own.into_iter().chain(wild) {
+        for (to, entry) in own.into_iter().chain(wild) {
             if entry.jwt.is_required() && entry.sources.is_empty() {
                 self.warn_of_jwt(service);
                 return intentions;
             }
             let mut wildcard = None;
-            for source in entry.local_sources() {
-                match (source.name.as_str(), self.access(entry, source)) {
+            for source in entry.sources.iter().filter(|source| source.is_local()) {
+                match (source.name.as_str(), self.access(to, entry, source)) {
                     (ANY, access) => wildcard = Some(access),
                     (name, access) if seen.insert(name) => intentions.named.push((name, access)),
                     _ => {}
@@ -99,7 +105,7 @@ impl<'a> Builder<'a> {
         let mut can_skip = true;
         for extension in extensions {
             let name = &extension.name;
-            let is_needed = extension.is_needed();
+            let is_needed = is_needed(extension);
             let effect = if is_needed {
                 format!("all connections to {service:?} are denied")
             } else {
@@ -119,9 +125,8 @@ impl<'a> Builder<'a> {
             ));
     }
 
-    fn access(&self, entry: &ServiceIntentions, source: &'a Source) -> Access<'a> {
+    fn access(&self, to: &str, entry: &ServiceIntentions, source: &'a Source) -> Access<'a> {
         let from = &source.name;
-        let to = &entry.name;
         let permissions = source.permissions.as_slice();
         if entry.jwt.is_required()
             || permissions
@@ -138,16 +143,16 @@ impl<'a> Builder<'a> {
         }
         if let Some(why) = permissions
             .iter()
-            .find_map(|permission| mistakes::in_match(&permission.http))
+            .find_map(|permission| mistakes::in_permission(&permission.http))
         {
             self.view.warn(format!(
                 "the intention from {from:?} to {to:?} denies all requests, because {why}"
             ));
             return Access::Deny;
         }
-        match (source.action, permissions) {
+        match (source.action.as_str(), permissions) {
             _ if entry.jwt.is_required() => Access::Deny,
-            (Some(Action::Allow), []) => Access::Allow,
+            ("allow", []) => Access::Allow,
             (_, []) => Access::Deny,
             (_, permissions) => Access::Requests(permissions),
         }
@@ -266,7 +271,7 @@ impl Intentions<'_> {
             });
         };
         for permission in permissions {
-            let allows = permission.action == Action::Allow && !permission.jwt.is_required();
+            let allows = permission.action == "allow" && !permission.jwt.is_required();
             let rule = request_rule(&permission.http, allows);
             if allows {
                 allow(rule, &denied)
@@ -281,17 +286,26 @@ impl Intentions<'_> {
     }
 }
 
+/// Whether an extension is mandatory, so that the service must not accept connections without it.
+pub(crate) fn is_needed(extension: &Extension) -> bool {
+    extension.required || extension.name == EXTERNAL_AUTHORIZATION
+}
+
 /// Matches the requests of the `HTTP` block of a permission.
-fn request_rule(http: &HttpMatch, allows: bool) -> Value {
-    let path = (http.path_exact.as_ref().map(|path| json!({"exact": path})))
-        .or_else(|| Some(json!({"prefix": http.path_prefix.as_ref()?})))
-        .or_else(|| Some(json!({"safe_regex": regex(http.path_regex.as_ref()?)})));
+fn request_rule(http: &HttpPermission, allows: bool) -> Value {
+    let exact = non_empty(&http.path_exact);
+    let prefix = non_empty(&http.path_prefix);
+    let path = exact
+        .map(|path| json!({"exact": path}))
+        .or_else(|| Some(json!({"prefix": prefix?})))
+        .or_else(|| Some(json!({"safe_regex": regex(non_empty(&http.path_regex)?)})));
     let mut path = path.map(|path| json!({"url_path": {"path": path}}));
-    let mut http = http.clone();
+    let mut methods = http.methods.as_slice();
     if !allows {
         // Many applications serve `//admin` and `/%2Fadmin` as `/admin`.
-        let spellings = (http.path_exact.as_deref().map(patterns::any_slashes))
-            .or_else(|| Some(patterns::any_slashes(http.path_prefix.as_ref()?) + ".*"));
+        let spellings = exact
+            .map(patterns::any_slashes)
+            .or_else(|| Some(patterns::any_slashes(prefix?) + ".*"));
         if let Some(spellings) = spellings {
             // Keep the literal matcher too, because a pattern matches no path with invalid UTF-8.
             path = Some(json!({"or_rules": {"rules": [path, path_pattern(&spellings)]}}));
@@ -302,18 +316,20 @@ fn request_rule(http: &HttpMatch, allows: bool) -> Value {
                 .split(' ')
                 .any(|known| known.eq_ignore_ascii_case(method))
         };
-        if !http.methods.iter().all(is_known) {
-            http.methods.clear();
+        if !methods.iter().all(is_known) {
+            methods = &[];
         }
     }
 
-    let headers = header_matchers(&http).into_iter().map(|mut header| {
-        // Otherwise a request could bypass "deny unless the header has this value" by omitting the header.
-        if !allows && header["invert_match"] == true && header.get("string_match").is_some() {
-            header["treat_missing_header_as_empty"] = true.into();
-        }
-        header
-    });
+    let headers = header_matchers(&http.header, methods)
+        .into_iter()
+        .map(|mut header| {
+            // Otherwise a request could bypass "deny unless the header has this value" by omitting the header.
+            if !allows && header["invert_match"] == true && header.get("string_match").is_some() {
+                header["treat_missing_header_as_empty"] = true.into();
+            }
+            header
+        });
     let rules = path
         .into_iter()
         .chain(headers.map(|header| json!({"header": header})));
@@ -329,10 +345,7 @@ fn path_pattern(pattern: &str) -> Value {
     json!({"url_path": {"path": {"safe_regex": regex(pattern)}}})
 }
 
-fn depends_on_path(http: &HttpMatch) -> bool {
-    let has_prefix = http
-        .path_prefix
-        .as_deref()
-        .is_some_and(|prefix| prefix != "/");
-    has_prefix || http.path_exact.is_some() || http.path_regex.is_some()
+fn depends_on_path(http: &HttpPermission) -> bool {
+    let has_prefix = !matches!(http.path_prefix.as_str(), "" | "/");
+    has_prefix || !http.path_exact.is_empty() || !http.path_regex.is_empty()
 }

@@ -2,14 +2,17 @@
 
 use serde_json::{Value, json};
 
+use super::chain::ChainExt as _;
 use super::mistakes;
 use crate::config::Builder;
 use crate::fields::{extend, seconds};
-use crate::model::{
-    Chain, HashPolicy, HeaderChanges, Headers, HttpMatch, LoadBalancer, Node, Retries, RouteStep,
-    Timeouts, ValueMatch,
-};
+use crate::values::{self, non_empty, or_zero, positive};
+use agent_state::entries::chain::{Chain, Node, RouteEdge};
 use agent_state::entries::envoy_syntax::check_header_change;
+use agent_state::entries::model::{
+    HashPolicy, HeaderMatch, HeaderModifiers, HttpMatch, LoadBalancer, Map, QueryParamMatch,
+    RetryFilter, RouteDestination, Timeout,
+};
 
 /// Envoy's actions for `Add` and `Set`.
 const ADD: &str = "APPEND_IF_EXISTS_OR_ADD";
@@ -58,21 +61,24 @@ pub(crate) fn of_chain(chain: &Chain) -> Vec<Value> {
     let routes = valid_routes(chain).map(|step| {
         let destination = &step.definition.destination;
         let mut action = action(chain, chain.node(&step.next_node));
-        set_timeouts(&mut action, &destination.timeouts);
-        set_retries(&mut action, &destination.retries);
+        set_destination_options(&mut action, destination);
         extend(
             &mut action,
-            json!({"prefix_rewrite": destination.prefix_rewrite}),
+            json!({"prefix_rewrite": non_empty(&destination.prefix_rewrite)}),
         );
         let mut route = json!({"match": matcher(&step.definition.r#match.http), "route": action});
-        change_headers(&mut route, &destination.headers);
+        change_headers(
+            &mut route,
+            &destination.request_headers,
+            &destination.response_headers,
+        );
         route
     });
     routes.collect()
 }
 
 /// The routes of a chain's router that Envoy accepts.
-pub(crate) fn valid_routes(chain: &Chain) -> impl Iterator<Item = &RouteStep> {
+pub(crate) fn valid_routes(chain: &Chain) -> impl Iterator<Item = &RouteEdge> {
     let routes = chain.start().routes.iter();
     routes.filter(|step| mistakes::in_route(&step.definition).is_none())
 }
@@ -95,8 +101,14 @@ pub(crate) fn weighted_clusters(chain: &Chain, node: &Node) -> Vec<Value> {
     }
     let weighted = node.splits.iter().map(|split| {
         let name = chain.cluster_of(chain.node(&split.next_node));
-        let mut cluster = json!({"name": name, "weight": (split.weight * 100.0).round() as u32});
-        change_headers(&mut cluster, &split.definition);
+        let mut cluster =
+            json!({"name": name, "weight": (f64::from(split.weight) * 100.0).round() as u32});
+        let split = &split.definition;
+        change_headers(
+            &mut cluster,
+            &split.request_headers,
+            &split.response_headers,
+        );
         cluster
     });
     weighted.collect()
@@ -104,12 +116,14 @@ pub(crate) fn weighted_clusters(chain: &Chain, node: &Node) -> Vec<Value> {
 
 /// Sets a route action's timeout and hash policy from the resolvers that `node` leads to.
 pub(crate) fn set_resolver_options(action: &mut Value, chain: &Chain, node: &Node) {
-    // A route has one timeout for all its clusters.
+    // A route has one timeout for all its clusters: the longest. A negative one means no limit.
     let splits = node.splits.iter().map(|split| chain.node(&split.next_node));
     let timeout = splits
         .chain([node])
-        .map(|node| node.resolver.request_timeout);
-    let timeout = timeout.max().flatten().map(seconds);
+        .map(|node| node.resolver.request_timeout)
+        .max_by_key(|Timeout(nanos)| (*nanos < 0, *nanos))
+        .and_then(values::timeout)
+        .map(seconds);
     let hash_policy = hash_policies(&node.load_balancer);
     extend(
         action,
@@ -117,18 +131,39 @@ pub(crate) fn set_resolver_options(action: &mut Value, chain: &Chain, node: &Nod
     );
 }
 
-pub(crate) fn set_timeouts(action: &mut Value, timeouts: &Timeouts) {
+/// Sets a route action's timeouts and retries from the route of a router.
+pub(crate) fn set_destination_options(action: &mut Value, destination: &RouteDestination) {
+    set_timeouts(
+        action,
+        destination.request_timeout,
+        destination.idle_timeout,
+    );
+    let retries = RetryFilter {
+        num_retries: destination.num_retries,
+        retry_on: destination.retry_on.clone().into(),
+        retry_on_status_codes: destination.retry_on_status_codes.clone().into(),
+        retry_on_connect_failure: destination.retry_on_connect_failure,
+    };
+    set_retries(action, &retries);
+}
+
+pub(crate) fn set_timeouts(action: &mut Value, request: Timeout, idle: Timeout) {
     let fields = json!({
-        "timeout": timeouts.request_timeout.map(seconds),
-        "idle_timeout": timeouts.idle_timeout.map(seconds),
+        "timeout": values::timeout(request).map(seconds),
+        "idle_timeout": values::timeout(idle).map(seconds),
     });
     extend(action, fields);
 }
 
-pub(crate) fn set_retries(action: &mut Value, retries: &Retries) {
+pub(crate) fn set_retries(action: &mut Value, retries: &RetryFilter) {
     let mut on: Vec<&str> = retries.retry_on.iter().map(String::as_str).collect();
-    let count = retries.num_retries;
-    let codes = &retries.retry_on_status_codes;
+    let count = positive(retries.num_retries);
+    let codes: Vec<u32> = retries
+        .retry_on_status_codes
+        .iter()
+        .copied()
+        .map(or_zero)
+        .collect();
     for (is_set, condition) in [
         (retries.retry_on_connect_failure, "connect-failure"),
         (!codes.is_empty(), "retriable-status-codes"),
@@ -150,7 +185,7 @@ pub(crate) fn hash_policies(balancer: &LoadBalancer) -> Option<Vec<Value>> {
         let ttl = if cookie.session {
             Some("0s".to_owned())
         } else {
-            cookie.ttl.map(seconds)
+            cookie.ttl.get().map(seconds)
         };
         let mut hash = match policy.field.as_str() {
             "header" => json!({"header": {"header_name": name}}),
@@ -169,16 +204,27 @@ pub(crate) fn hash_policies(balancer: &LoadBalancer) -> Option<Vec<Value>> {
 }
 
 /// Applies `RequestHeaders` and `ResponseHeaders` to a virtual host, route or weighted cluster.
-pub(crate) fn change_headers(target: &mut Value, headers: &Headers) {
-    add_header_changes(target, "request", &headers.request_headers);
-    add_header_changes(target, "response", &headers.response_headers);
+pub(crate) fn change_headers(
+    target: &mut Value,
+    request: &HeaderModifiers,
+    response: &HeaderModifiers,
+) {
+    for (of, changes) in [("request", request), ("response", response)] {
+        add_header_changes(target, of, &changes.add, &changes.set, &changes.remove);
+    }
 }
 
 /// Applies `Add`, `Set` and `Remove` to the headers of the request or the response. `of` is `request` or `response`.
-pub(crate) fn add_header_changes(target: &mut Value, of: &str, changes: &HeaderChanges) {
-    let mut removed: Vec<&String> = changes.remove.iter().collect();
-    for (headers, action) in [(&changes.add, ADD), (&changes.set, SET)] {
-        for (key, value) in headers {
+pub(crate) fn add_header_changes(
+    target: &mut Value,
+    of: &str,
+    add: &Map<String>,
+    set: &Map<String>,
+    remove: &[String],
+) {
+    let mut removed: Vec<&String> = remove.iter().collect();
+    for (headers, action) in [(add, ADD), (set, SET)] {
+        for (key, value) in headers.iter() {
             if check_header_change(key, value).is_ok() {
                 let header =
                     json!({"header": {"key": key, "value": value}, "append_action": action});
@@ -216,24 +262,30 @@ pub(crate) fn regex_rewrite(pattern: &str, text: &str) -> Value {
 }
 
 /// Matchers for `Header` and `Methods` of a route or a permission.
-pub(crate) fn header_matchers(http: &HttpMatch) -> Vec<Value> {
-    let headers = http.header.iter().map(|header| {
+pub(crate) fn header_matchers(headers: &[HeaderMatch], methods: &[String]) -> Vec<Value> {
+    let headers = headers.iter().map(|header| {
         let mut matcher = value_matcher(header);
         matcher["invert_match"] = header.invert.into();
         matcher
     });
-    // Normalize the methods, because older versions stored the methods of a permission without converting them to upper case.
-    let methods = http
-        .methods
-        .iter()
-        .map(|method| regex_lite::escape(&method.to_uppercase()));
+    let methods = methods.iter().map(|method| regex_lite::escape(method));
     let methods = methods.collect::<Vec<_>>().join("|");
     let methods = (!methods.is_empty())
         .then(|| json!({"name": ":method", "string_match": {"safe_regex": regex(&methods)}}));
     headers.chain(methods).collect()
 }
 
-fn value_matcher(value: &ValueMatch) -> Value {
+fn parameter_matcher(parameter: &QueryParamMatch) -> Value {
+    value_matcher(&HeaderMatch {
+        name: parameter.name.clone(),
+        exact: parameter.exact.clone(),
+        regex: parameter.regex.clone(),
+        ..HeaderMatch::default()
+    })
+}
+
+/// Matches a header or a query parameter by its value. If no value is given, it matches by presence.
+fn value_matcher(value: &HeaderMatch) -> Value {
     let literals = [
         ("exact", &value.exact),
         ("prefix", &value.prefix),
@@ -241,9 +293,9 @@ fn value_matcher(value: &ValueMatch) -> Value {
         ("contains", &value.contains),
     ];
     let literal = literals.into_iter().find_map(|(how, text)| {
-        Some(json!({how: text.as_ref()?, "ignore_case": value.ignore_case}))
+        Some(json!({how: non_empty(text)?, "ignore_case": value.ignore_case}))
     });
-    let pattern = value.regex.as_ref().map(|pattern| {
+    let pattern = non_empty(&value.regex).map(|pattern| {
         if value.ignore_case {
             json!({"safe_regex": regex(&format!("(?i){pattern}"))})
         } else {
@@ -259,18 +311,18 @@ fn value_matcher(value: &ValueMatch) -> Value {
 /// Matches the requests of the `HTTP` block of a route.
 pub(crate) fn matcher(http: &HttpMatch) -> Value {
     let ignores_case = http.case_insensitive;
-    let mut matcher = match (&http.path_exact, &http.path_regex) {
+    let mut matcher = match (non_empty(&http.path_exact), non_empty(&http.path_regex)) {
         (Some(path), _) => json!({"path": path}),
         (_, Some(pattern)) if ignores_case => {
             json!({"safe_regex": regex(&format!("(?i){pattern}"))})
         }
         (_, Some(pattern)) => json!({"safe_regex": regex(pattern)}),
-        _ => json!({"prefix": http.path_prefix.as_deref().unwrap_or("/")}),
+        _ => json!({"prefix": non_empty(&http.path_prefix).unwrap_or("/")}),
     };
-    let parameters = http.query_param.iter().map(value_matcher);
+    let parameters = http.query_param.iter().map(parameter_matcher);
     let more = json!({
         "case_sensitive": ignores_case.then_some(false),
-        "headers": header_matchers(http),
+        "headers": header_matchers(&http.header, &http.methods),
         "query_parameters": parameters.collect::<Vec<_>>(),
     });
     extend(&mut matcher, more);

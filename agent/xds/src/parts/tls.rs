@@ -5,12 +5,14 @@
 
 use serde_json::{Value, json};
 
+use super::tls_settings::Tls;
 use super::{Protocol, extension, mistakes};
 use crate::config::Builder;
 use crate::encode::Kind;
 use crate::facts::{Fact, Need};
 use crate::fields::extend;
-use crate::model::{Sds, Tls};
+use crate::values::non_empty;
+use agent_state::entries::model::Sds;
 use agent_types::spiffe;
 
 /// Maximum length of a server name (SNI) that Envoy accepts.
@@ -75,7 +77,7 @@ impl Builder<'_> {
     }
 
     /// Warns of TLS settings that are not valid.
-    pub(crate) fn check_tls(&self, settings: &Tls) {
+    pub(crate) fn check_tls(&self, settings: &Tls<'_>) {
         if valid_parameters(settings).is_none() {
             self.view.warn(INVALID);
         }
@@ -88,7 +90,7 @@ impl Builder<'_> {
         protocol: Protocol,
         identities: Option<Vec<Value>>,
     ) -> Value {
-        let settings = &self.mesh.tls.incoming;
+        let settings = &Tls::of_mesh(&self.mesh.tls.incoming);
         let mut common = common_context(settings, &[secret(certificate)], protocol);
         match identities {
             Some(identities) => common["combined_validation_context"] = roots_and(&identities),
@@ -99,7 +101,7 @@ impl Builder<'_> {
 
     /// The transport socket of a cluster whose endpoints must have the identity of this service.
     pub(crate) fn outgoing_tls(&self, sni: &str, service: &str, datacenter: &str) -> Value {
-        let settings = &self.mesh.tls.outgoing;
+        let settings = &Tls::of_mesh(&self.mesh.tls.outgoing);
         let mut common = common_context(settings, &[secret(OWN_CERTIFICATE)], Protocol::Tcp);
         let id = spiffe::of_service(self.trust_domain, datacenter, service);
         common["combined_validation_context"] =
@@ -131,20 +133,33 @@ pub(crate) fn secret(name: &str) -> Value {
     json!({"name": name, "sds_config": source})
 }
 
-/// A reference to a secret on an external SDS server, from a gateway's `SDS` block; `None` if the block names no secret.
-pub(crate) fn external_secret(sds: &Sds, defaults: &Sds) -> Option<Value> {
-    let cluster = sds.cluster_name.as_ref().or(defaults.cluster_name.as_ref());
+/// A reference to the certificate in a listener's `SDS` block; `None` if the block names none.
+pub(crate) fn listener_secret(settings: &Tls<'_>) -> Option<Value> {
+    Some(external_secret(
+        settings.sds_certificate?,
+        settings.sds_cluster,
+    ))
+}
+
+/// As [`listener_secret`], for the `SDS` block of a service. Its server defaults to that of the listener.
+pub(crate) fn service_secret(sds: &Sds, listener: &Tls<'_>) -> Option<Value> {
+    let cluster = non_empty(&sds.cluster_name).or(listener.sds_cluster);
+    Some(external_secret(non_empty(&sds.cert_resource)?, cluster))
+}
+
+/// A reference to a secret on an external SDS server.
+fn external_secret(name: &str, cluster: Option<&str>) -> Value {
     let server = json!({
         "api_type": "GRPC",
         "transport_api_version": "V3",
         "grpc_services": [{"envoy_grpc": {"cluster_name": cluster}, "timeout": "5s"}],
     });
     let source = json!({"api_config_source": server, "resource_api_version": "V3"});
-    Some(json!({"name": sds.cert_resource.as_ref()?, "sds_config": source}))
+    json!({"name": name, "sds_config": source})
 }
 
 /// The transport socket of a gateway's listener for clients outside the mesh.
-pub(crate) fn public_tls(settings: &Tls, secrets: &[Value], protocol: Protocol) -> Value {
+pub(crate) fn public_tls(settings: &Tls<'_>, secrets: &[Value], protocol: Protocol) -> Value {
     downstream(json!({"common_tls_context": common_context(settings, secrets, protocol)}))
 }
 
@@ -173,7 +188,7 @@ fn downstream(context: Value) -> Value {
     )
 }
 
-fn common_context(settings: &Tls, secrets: &[Value], protocol: Protocol) -> Value {
+fn common_context(settings: &Tls<'_>, secrets: &[Value], protocol: Protocol) -> Value {
     let alpn = match protocol {
         Protocol::Tcp => Value::Null,
         Protocol::Http => json!(["http/1.1"]),
@@ -186,29 +201,26 @@ fn common_context(settings: &Tls, secrets: &[Value], protocol: Protocol) -> Valu
 }
 
 /// Envoy's TLS parameters for `TLSMinVersion`, `TLSMaxVersion` and `CipherSuites`; the strictest if they are not valid.
-fn parameters(settings: &Tls) -> Value {
+fn parameters(settings: &Tls<'_>) -> Value {
     let strictest =
         || json!({"tls_minimum_protocol_version": NEWEST, "tls_maximum_protocol_version": NEWEST});
     valid_parameters(settings).unwrap_or_else(strictest)
 }
 
 /// The reason why the TLS versions or cipher suites in these settings have no effect, if there is one.
-pub(crate) fn problem(settings: &Tls) -> Option<&'static str> {
+pub(crate) fn problem(settings: &Tls<'_>) -> Option<&'static str> {
     if valid_parameters(settings).is_none() {
         return Some(INVALID);
     }
-    let allows_newest = matches!(
-        settings.tls_max_version.as_deref(),
-        None | Some("TLS_AUTO" | NEWEST)
-    );
+    let allows_newest = matches!(settings.max_version, None | Some("TLS_AUTO" | NEWEST));
     (allows_newest && !settings.cipher_suites.is_empty()).then_some(
         "CipherSuites does not apply to TLS 1.3, which is preferred: to enforce CipherSuites, set the maximum version to TLSv1_2",
     )
 }
 
-fn valid_parameters(settings: &Tls) -> Option<Value> {
-    let [min, max] = [&settings.tls_min_version, &settings.tls_max_version]
-        .map(|version| version.as_deref().filter(|version| *version != "TLS_AUTO"));
+fn valid_parameters(settings: &Tls<'_>) -> Option<Value> {
+    let [min, max] = [settings.min_version, settings.max_version]
+        .map(|version| version.filter(|version| *version != "TLS_AUTO"));
     // As a client, Envoy offers TLS 1.3 only if it is told to.
     let max = max.unwrap_or(NEWEST);
     let is_ordered =

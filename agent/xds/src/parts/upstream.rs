@@ -2,14 +2,17 @@
 
 use serde_json::{Value, json};
 
-use super::{Protocol, cluster, custom, extension, mistakes, route};
+use super::chain::ChainExt as _;
+use super::{Protocol, cluster, custom, extension, limits, mistakes, route};
 use crate::assignment::Assignment;
 use crate::config::Builder;
 use crate::encode::Kind;
 use crate::fields::Fields as _;
 use crate::instances::{Selection, Source};
-use crate::model::{Chain, ProxyDefaults, ServiceDefaults, Target, Upstream, UpstreamSettings};
-use agent_state::entries::chain::ChainRequest;
+use crate::registration::{Upstream, UpstreamSettings};
+use crate::values::non_empty;
+use agent_state::entries::chain::{Chain, ChainRequest, Target};
+use agent_state::entries::model::{ProxyDefaults, ServiceDefaults};
 
 impl<'a> Builder<'a> {
     /// The discovery chain of an upstream.
@@ -33,29 +36,25 @@ impl<'a> Builder<'a> {
         // Only a sidecar's own mesh gateway mode is a default for its upstreams. For gateways, as in Consul, the mode of each
         // target applies.
         let own = if self.service.kind == "connect-proxy" {
-            self.proxy.mesh_gateway.mode.as_ref()
+            non_empty(&self.proxy.mesh_gateway.mode)
         } else {
             None
         };
-        let mode = upstream.mesh_gateway.mode.as_ref().or(own);
+        let mode = non_empty(&upstream.mesh_gateway.mode).or(own);
         let datacenter = upstream.datacenter.as_deref().unwrap_or(self.datacenter());
-        let timeout = settings.connect_timeout_ms.map(Into::into);
         self.view.chain(ChainRequest {
             service: service.clone(),
             datacenter: datacenter.to_owned(),
             protocol,
-            mesh_gateway: mode.cloned().unwrap_or_default(),
-            connect_timeout: timeout.unwrap_or_default(),
+            mesh_gateway: mode.unwrap_or_default().to_owned(),
+            connect_timeout: settings.connect_timeout_ms.unwrap_or_default(),
         })
     }
 
-    fn protocol_in_chains(&self, service: &str) -> String {
+    fn protocol_in_chains(&self, service: &str) -> &'a str {
         match self.view.entry::<ServiceDefaults>(service) {
-            Some(defaults) => defaults.protocol,
-            None => {
-                let global = self.view.entry::<ProxyDefaults>("global");
-                global.unwrap_or_default().config.protocol
-            }
+            Some(defaults) => &defaults.protocol,
+            None => self.view.only().map_or("", ProxyDefaults::protocol),
         }
     }
 
@@ -64,7 +63,7 @@ impl<'a> Builder<'a> {
         mistakes::of_chain(chain).for_each(|warning| self.view.warn(warning));
         for resolver in chain.resolvers() {
             let name = chain.cluster_of(resolver);
-            let timeout = resolver.resolver.connect_timeout;
+            let timeout = resolver.resolver.connect_timeout.get();
             let targets = chain.targets_of(resolver);
             let names: Vec<String> = match targets.len() {
                 1 => vec![name.clone()],
@@ -76,12 +75,12 @@ impl<'a> Builder<'a> {
             for (target, name) in targets.into_iter().zip(&names) {
                 let mut cluster = cluster::new(name, timeout, Protocol::parse(&chain.protocol));
                 cluster::set_balancer(&mut cluster, &resolver.load_balancer);
-                cluster::set_limits(
+                limits::apply(
                     &mut cluster,
                     &settings.limits,
-                    settings.passive_health_check.as_ref(),
+                    &settings.passive_health_check,
                 );
-                if let Some(peer) = &target.peer {
+                if let Some(peer) = non_empty(&target.peer) {
                     self.view.warn(format!(
                         "cluster peering is not supported, so the target in the peer {peer:?} has no endpoints"
                     ));
@@ -176,10 +175,10 @@ impl<'a> Builder<'a> {
     /// The instances of a target, or the mesh gateways that lead to them.
     fn endpoints_of(&self, target: &Target) -> Assignment {
         let datacenter = target.datacenter.as_str();
-        let gateways = match target.mesh_gateway.mode.as_deref() {
+        let gateways = match target.mesh_gateway.mode.as_str() {
             _ if datacenter == self.datacenter() => None,
-            Some("local") => Some(self.mesh_gateways(self.datacenter())),
-            Some("remote") => Some(self.mesh_gateways(datacenter)),
+            "local" => Some(self.mesh_gateways(self.datacenter())),
+            "remote" => Some(self.mesh_gateways(datacenter)),
             _ => None,
         };
         let all = Selection {

@@ -15,36 +15,26 @@ use crate::config::Builder;
 use crate::encode::{Kind, chain_name};
 use crate::facts::Need;
 use crate::fields::{Fields as _, extend};
-use crate::model::{
-    ApiGateway, ApiListener, Chain, GatewayLimits, GatewayRoute, Limits, PassiveHealthCheck,
-    Read as _, Upstream, UpstreamSettings,
-};
 use crate::parts::listener::{self, Direction};
 use crate::parts::tls::OWN_CERTIFICATE;
-use crate::parts::{Protocol, route};
-use agent_state::entries::binding::{self, HTTP_ROUTE, References, TCP_ROUTE};
-use agent_state::entries::chain;
-use agent_state::entries::gateways::API;
+use crate::parts::{Protocol, limits, route};
+use crate::registration::Upstream;
+use crate::values::{or_zero, positive};
+use agent_state::entries::Kind as EntryKind;
+use agent_state::entries::binding::{self, BoundRoute, Listener, References, Route};
+use agent_state::entries::chain::{self, Chain};
+use agent_state::entries::model::{ApiGateway, ApiListener, Limits, Sds};
 use certificates::ListenerTls;
 
 /// The discovery chains of the services behind a gateway, by name.
 type Chains<'a> = BTreeMap<&'a str, &'a Chain>;
 
-/// A listener with its bound certificates and routes.
-struct Listener<'a> {
-    settings: &'a ApiListener,
-    /// Kind and name of the listener's certificates; `None` if any of them does not exist.
-    certificates: Option<Vec<(&'static str, &'a str)>>,
-    /// The bound routes with their host names, oldest first.
-    routes: Vec<(GatewayRoute, Vec<String>)>,
-}
-
 pub(super) fn build(builder: &mut Builder<'_>) -> Option<()> {
     let view = builder.view;
     let name = builder.identity();
-    let stored = view.stored(API, name);
-    let gateway = &ApiGateway::from_json(stored);
-    let listeners = bind(builder, stored, gateway);
+    let unset = ApiGateway::default();
+    let gateway = view.entry(name).unwrap_or(&unset);
+    let listeners = bind(builder, gateway);
 
     // Request the certificate only once all facts are known, because its host names depend on which routes are bound.
     let leaf = view.is_complete().then(|| {
@@ -68,7 +58,7 @@ pub(super) fn build(builder: &mut Builder<'_>) -> Option<()> {
         }
         let served = Served {
             listener,
-            port: settings.port,
+            port: or_zero(settings.port),
             tls: ListenerTls::of(builder, gateway, listener),
             chains: &chains,
             denies: lacks_extension || needs_jwt,
@@ -79,34 +69,37 @@ pub(super) fn build(builder: &mut Builder<'_>) -> Option<()> {
 }
 
 /// Binds routes to listeners with the same logic that the servers use for the route status, and warns about unbound routes.
-fn bind<'a>(
-    builder: &Builder<'a>,
-    stored: &'a Value,
-    gateway: &'a ApiGateway,
-) -> Vec<Listener<'a>> {
+fn bind<'a>(builder: &Builder<'a>, gateway: &'a ApiGateway) -> Vec<Listener<'a>> {
     let view = builder.view;
-    let routes = [HTTP_ROUTE, TCP_ROUTE].map(|kind| view.entries(Need::Entries(kind)));
-    let binding = binding::bind(stored, routes.into_iter().flatten().flatten(), builder);
+    let entries =
+        [EntryKind::HttpRoute, EntryKind::TcpRoute].map(|kind| view.entries(Need::Entries(kind)));
+    let name = builder.identity();
+    // Without an entry, there is no gateway that a route could fail to bind to.
+    if view.stored(EntryKind::ApiGateway, name).is_none() {
+        return Vec::new();
+    }
+
+    let routes = entries
+        .into_iter()
+        .flatten()
+        .flatten()
+        .filter_map(Route::of);
+    let binding = binding::bind(name, gateway, routes, builder);
     for attachment in &binding.attachments {
         if let Err(why) = &attachment.result {
-            let GatewayRoute { kind, name, .. } = GatewayRoute::from_json(attachment.route);
-            view.warn(format!("the {kind} {name:?} is not bound: {why}"));
+            let route = attachment.route.entry;
+            view.warn(format!(
+                "the {} {:?} is not bound: {why}",
+                route.kind, route.name
+            ));
         }
     }
-    let listeners = binding.listeners.into_iter().zip(&gateway.listeners);
-    let listeners = listeners.map(|(bound, settings)| Listener {
-        settings,
-        certificates: bound.certificates.ok(),
-        routes: (bound.routes.into_iter())
-            .map(|route| (GatewayRoute::from_json(route.entry), route.hostnames))
-            .collect(),
-    });
-    listeners.collect()
+    binding.listeners
 }
 
 impl References for Builder<'_> {
-    fn has_certificate(&self, kind: &'static str, name: &str) -> bool {
-        self.view.stored(kind, name).is_object()
+    fn has_certificate(&self, kind: EntryKind, name: &str) -> bool {
+        self.view.stored(kind, name).is_some()
     }
 
     fn protocol(&self, service: &str) -> Result<Option<String>, chain::Error> {
@@ -121,57 +114,49 @@ fn add_clusters<'a: 'b, 'b>(
     gateway: &ApiGateway,
     listeners: &'b [Listener<'_>],
 ) -> Chains<'b> {
-    let mut limits: BTreeMap<&str, Vec<&GatewayLimits>> = BTreeMap::new();
+    let mut by_service: BTreeMap<&str, Vec<&Limits>> = BTreeMap::new();
     let routes = listeners.iter().flat_map(|listener| &listener.routes);
-    for service in routes.flat_map(|(route, _)| route.all_services()) {
-        limits
-            .entry(&service.name)
+    for service in routes.flat_map(|bound| bound.route.services()) {
+        by_service
+            .entry(service.name)
             .or_default()
-            .push(&service.limits);
+            .push(service.limits);
     }
     let mut chains = Chains::new();
-    for (service, limits) in limits {
+    for (service, of_routes) in by_service {
         let Some(chain) = builder.chain_of(&Upstream::to(service)) else {
             continue;
         };
-        let settings = upstream_settings(builder, service, &limits, &gateway.defaults);
-        builder.add_clusters(chain, &settings);
+        // A service has only one set of clusters, so the limits of its routes are combined.
+        warn_of_different_checks(builder, service, &of_routes);
+        builder.add_clusters(chain, &limits::of_gateway(&of_routes, &gateway.defaults));
         chains.insert(service, chain);
     }
     chains
 }
 
-/// Combines the `Limits` that several routes set for one service, because the service has only one set of clusters. The lowest
-/// limit and the first health check apply.
-fn upstream_settings(
-    builder: &Builder<'_>,
-    service: &str,
-    of_routes: &[&GatewayLimits],
-    defaults: &GatewayLimits,
-) -> UpstreamSettings {
-    let unset = PassiveHealthCheck::default();
-    let checks = of_routes.iter().map(|route| &route.passive_health_check);
-    let mut checks = checks.filter(|check| **check != unset);
-    let first = checks.next().unwrap_or(&unset);
-    if checks.any(|check| check != first) {
+fn warn_of_different_checks(builder: &Builder<'_>, service: &str, of_routes: &[&Limits]) {
+    let mut checks = limits::health_checks(of_routes);
+    if let Some(first) = checks.next()
+        && checks.any(|check| check != first)
+    {
         builder.view.warn(format!(
             "routes give the service {service:?} different values of PassiveHealthCheck, and only the first applies: make them equal"
         ));
     }
+}
 
-    let limits: Vec<&Limits> = of_routes.iter().map(|route| &*route.limits).collect();
-    UpstreamSettings {
-        limits: Limits::lowest(&limits, &defaults.limits),
-        passive_health_check: Some(first.or(&defaults.passive_health_check)),
-        ..UpstreamSettings::default()
-    }
+/// The SDS certificate of a route's services, if they specify one.
+fn certificate_of(route: Route<'_>) -> Option<&Sds> {
+    let mut blocks = route.services().map(|service| service.sds);
+    blocks.find(|sds| !sds.cert_resource.is_empty())
 }
 
 /// A listener that has routes.
 struct Served<'a> {
     listener: &'a Listener<'a>,
     port: u32,
-    tls: ListenerTls,
+    tls: ListenerTls<'a>,
     chains: &'a Chains<'a>,
     /// Whether the listener denies all traffic, because it has a policy that cannot be enforced.
     denies: bool,
@@ -198,7 +183,8 @@ impl Served<'_> {
             let address = (host, self.port);
             // The name must not depend on the protocol: a renamed listener could not bind the port while the old listener holds
             // it.
-            let mut listener = builder.listener(API, address, Direction::Outbound, chains.clone());
+            let name = EntryKind::ApiGateway.as_str();
+            let mut listener = builder.listener(name, address, Direction::Outbound, chains.clone());
             let filters = reads_sni.then(|| [listener::tls_inspector()]);
             extend(&mut listener, json!({"listener_filters": filters}));
             builder.add(Kind::Listener, listener);
@@ -213,8 +199,8 @@ impl Served<'_> {
     /// service's own protocol applies.
     fn warn_of_http1_services(&self, builder: &Builder<'_>) {
         let routes = self.listener.routes.iter();
-        for service in routes.flat_map(|(route, _)| route.all_services()) {
-            let chain = self.chains.get(&*service.name);
+        for service in routes.flat_map(|bound| bound.route.services()) {
+            let chain = self.chains.get(service.name);
             if chain.is_some_and(|chain| !Protocol::parse(&chain.protocol).is_http2()) {
                 let ApiListener { name, protocol, .. } = self.listener.settings;
                 builder.view.warn(format!(
@@ -229,9 +215,9 @@ impl Served<'_> {
         if self.denies {
             return None;
         }
-        let (route, _) = self.listener.routes.first()?;
-        let chain = self.chains.get(&*route.services.first()?.name)?;
-        let tls = match route.certificate() {
+        let route = self.listener.routes.first()?.route;
+        let chain = self.chains.get(route.services().next()?.name)?;
+        let tls = match certificate_of(route) {
             Some(sds) => Some(self.tls.socket_with(builder, sds, Protocol::Tcp)?),
             None => self.tls.socket(Protocol::Tcp),
         };
@@ -241,10 +227,10 @@ impl Served<'_> {
 
     /// A filter chain for each host name with a certificate of its own, and one for all others.
     fn http_chains(&self, builder: &mut Builder<'_>) -> Vec<Value> {
-        let mut by_host: BTreeMap<&str, Vec<&GatewayRoute>> = BTreeMap::new();
-        for (route, hostnames) in &self.listener.routes {
+        let mut by_host: BTreeMap<&str, Vec<Route<'_>>> = BTreeMap::new();
+        for BoundRoute { route, hostnames } in &self.listener.routes {
             for name in hostnames {
-                by_host.entry(name).or_default().push(route);
+                by_host.entry(name).or_default().push(*route);
             }
         }
 
@@ -258,7 +244,7 @@ impl Served<'_> {
                 rules::routes(builder.view, &entries, self.chains)
             };
             let host = route::virtual_host(name, &[name], routes);
-            let sds = entries.iter().find_map(|entry| entry.certificate());
+            let sds = entries.iter().copied().find_map(certificate_of);
             match sds.map(|sds| self.tls.socket_with(builder, sds, Protocol::Http2)) {
                 None => others.push(host),
                 Some(None) => {}
@@ -292,7 +278,11 @@ impl Served<'_> {
         let mut filter = builder.http_proxy(&stat_prefix, name, self.protocol());
         let manager = &mut filter["typed_config"];
         builder.normalize_requests(manager);
-        let size = self.listener.settings.max_request_headers_kb;
+        let size = self
+            .listener
+            .settings
+            .max_request_headers_kb
+            .and_then(positive);
         extend(manager, json!({"max_request_headers_kb": size}));
         filter
     }

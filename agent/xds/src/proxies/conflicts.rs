@@ -3,12 +3,13 @@
 
 use super::upstreams::{bind_host, id_of};
 use crate::config::Builder;
-use crate::model::{Proxy, Read as _, Upstream, UpstreamSettings};
-use agent_state::{Service, topology};
+use crate::parts::limits;
+use crate::registration::{Proxy, Upstream, UpstreamSettings};
+use agent_state::Service;
 
 /// Returns an error message if two upstreams of a sidecar in `datacenter` have the same local address.
 pub fn upstream_conflict(sidecar: &Service, datacenter: &str) -> Option<String> {
-    let all = Proxy::from_json(&topology::proxy(sidecar)).upstreams;
+    let all = Proxy::registered(sidecar).upstreams;
     (0..all.len()).find_map(|at| taken_address(&all[at], &all[..at], datacenter))
 }
 
@@ -19,7 +20,7 @@ pub fn sidecar_conflict(sidecar: &Service, other: &Service, datacenter: &str) ->
     if sidecar.id == other.id || sidecar.address != other.address {
         return None;
     }
-    let [own, theirs] = [sidecar, other].map(|service| Proxy::from_json(&topology::proxy(service)));
+    let [own, theirs] = [sidecar, other].map(Proxy::registered);
     if own.config.bind_port.is_some() || theirs.config.bind_port.is_some() {
         return None;
     }
@@ -43,11 +44,6 @@ pub(super) fn check(builder: &Builder<'_>, upstream: &Upstream, earlier: &[Upstr
         return false;
     }
 
-    let of_cluster = |upstream: &Upstream| UpstreamSettings {
-        balance_outbound_connections: String::new(),
-        envoy_listener_json: None,
-        ..upstream.config.clone()
-    };
     let name = &upstream.destination_name;
     if name.is_empty() {
         builder
@@ -59,13 +55,20 @@ pub(super) fn check(builder: &Builder<'_>, upstream: &Upstream, earlier: &[Upstr
         .filter(|other| other.destination_name == *name);
     if same_name.any(|other| {
         id_of(other, datacenter) == id_of(upstream, datacenter)
-            && of_cluster(other) != of_cluster(upstream)
+            && !have_equal_clusters(&other.config, &upstream.config)
     }) {
         builder.view.warn(format!(
             "two upstreams lead to {name:?}, and may share a cluster with the limits and health checks of the first: give them the same Config"
         ));
     }
     true
+}
+
+fn have_equal_clusters(first: &UpstreamSettings, other: &UpstreamSettings) -> bool {
+    first.protocol == other.protocol
+        && first.connect_timeout_ms == other.connect_timeout_ms
+        && first.envoy_cluster_json == other.envoy_cluster_json
+        && limits::are_equal(first, other)
 }
 
 fn taken_address(upstream: &Upstream, others: &[Upstream], datacenter: &str) -> Option<String> {

@@ -7,16 +7,19 @@ use serde_json::{Value, json};
 use crate::config::Builder;
 use crate::encode::Kind;
 use crate::fields::extend;
-use crate::model::{
-    Chain, GatewayLimits, IngressGateway, IngressListener, IngressService, Limits, Tls, Upstream,
-    UpstreamSettings,
-};
 use crate::parts::listener::{self, Direction};
 use crate::parts::tls::{self, OWN_CERTIFICATE};
-use crate::parts::{Protocol, route};
+use crate::parts::tls_settings::Tls;
+use crate::parts::{Protocol, limits, route};
+use crate::registration::{Upstream, UpstreamSettings};
+use crate::values::or_zero;
+use agent_state::entries::Kind as EntryKind;
+use agent_state::entries::chain::Chain;
 use agent_state::entries::envoy_syntax::is_one_line;
-use agent_state::entries::gateways::INGRESS;
 use agent_state::entries::intentions::ANY;
+use agent_state::entries::model::{
+    IngressDefaults, IngressGateway, IngressListener, IngressService, Limits,
+};
 
 /// The warning for a listener that fails [`has_complete_sds`].
 pub(crate) const INCOMPLETE_SDS: &str = "is left out: TLS.SDS needs ClusterName and CertResource; a service with TLS.SDS also needs Hosts and an HTTP listener";
@@ -29,10 +32,8 @@ struct Backend<'a> {
 }
 
 pub(super) fn build(builder: &mut Builder<'_>) -> Option<()> {
-    let entry = &builder
-        .view
-        .entry::<IngressGateway>(builder.identity())
-        .unwrap_or_default();
+    let unset = IngressGateway::default();
+    let entry = builder.view.entry(builder.identity()).unwrap_or(&unset);
     let leaf = if builder.view.is_complete() {
         builder.add_leaf(
             OWN_CERTIFICATE,
@@ -44,8 +45,8 @@ pub(super) fn build(builder: &mut Builder<'_>) -> Option<()> {
     };
 
     for listener in &entry.listeners {
-        let port = listener.port;
-        let settings = listener.tls.or(&entry.tls);
+        let port = or_zero(listener.port);
+        let settings = Tls::of_ingress(entry, listener);
         builder.check_tls(&settings);
         if !has_complete_sds(&settings, listener) {
             builder
@@ -89,16 +90,16 @@ pub(super) fn build(builder: &mut Builder<'_>) -> Option<()> {
 }
 
 /// Whether the `SDS` blocks of a listener are complete. With incomplete blocks, it would serve plaintext where TLS was intended.
-pub(crate) fn has_complete_sds(settings: &Tls, listener: &IngressListener) -> bool {
+pub(crate) fn has_complete_sds(settings: &Tls<'_>, listener: &IngressListener) -> bool {
     let is_http = Protocol::parse(&listener.protocol).is_http();
-    let has_default = settings.sds.cert_resource.is_some();
+    let has_default = settings.sds_certificate.is_some();
     let is_complete = |service: &IngressService| {
         let own = &service.tls.sds;
-        let has_cluster = own.cluster_name.is_some() || settings.sds.cluster_name.is_some();
-        match own.cert_resource {
-            Some(_) => has_cluster && is_http && !service.hosts.is_empty(),
-            None if has_cluster => has_default || settings.enabled,
-            None => !has_default,
+        let has_cluster = !own.cluster_name.is_empty() || settings.sds_cluster.is_some();
+        match own.cert_resource.as_str() {
+            "" if has_cluster => has_default || settings.enabled,
+            "" => !has_default,
+            _ => has_cluster && is_http && !service.hosts.is_empty(),
         }
     };
     listener.services.iter().all(is_complete)
@@ -115,8 +116,7 @@ fn certified_hosts(builder: &Builder<'_>, entry: &IngressGateway) -> Vec<String>
         hosts.insert(format!("*.ingress.{domain}"));
         hosts.insert(format!("*.ingress.{}.{domain}", builder.datacenter()));
     }
-    let services = listeners.iter().flat_map(|listener| &listener.services);
-    let named = services.flat_map(|service| &service.hosts);
+    let named = entry.services().flat_map(|service| &service.hosts);
     hosts.extend(
         named
             .map(|host| without_port(host).to_lowercase())
@@ -142,15 +142,15 @@ fn backends<'a: 'b, 'b>(
     if let Some(at) = services.iter().position(|(name, _)| *name == ANY) {
         let (_, wildcard) = services.remove(at);
         let rows = builder.view.gateway_services(builder.identity()).iter();
-        let rows = rows.filter(|row| row.kind == INGRESS && row.from_wildcard);
-        let rows = rows.filter(|row| u32::from(row.port) == listener.port);
+        let rows = rows.filter(|row| row.kind == EntryKind::IngressGateway && row.from_wildcard);
+        let rows = rows.filter(|row| i64::from(row.port) == listener.port);
         services.extend(rows.map(|row| (row.service.as_str(), wildcard)));
     }
 
     let mut backends = Vec::new();
     for (name, settings) in services {
         if let Some(chain) = builder.chain_of(&Upstream::to(name)) {
-            builder.add_clusters(chain, &limits(&settings.limits, &entry.defaults));
+            builder.add_clusters(chain, &upstream_settings(settings, &entry.defaults));
             backends.push(Backend { settings, chain });
         }
     }
@@ -158,18 +158,29 @@ fn backends<'a: 'b, 'b>(
 }
 
 /// Converts the limits of a service to upstream settings.
-fn limits(own: &GatewayLimits, defaults: &GatewayLimits) -> UpstreamSettings {
-    UpstreamSettings {
-        limits: Limits::lowest(&[&own.limits], &defaults.limits),
-        passive_health_check: Some(own.passive_health_check.or(&defaults.passive_health_check)),
-        ..UpstreamSettings::default()
-    }
+pub(crate) fn upstream_settings(
+    service: &IngressService,
+    defaults: &IngressDefaults,
+) -> UpstreamSettings {
+    let own = Limits {
+        max_connections: Some(service.max_connections),
+        max_pending_requests: Some(service.max_pending_requests),
+        max_concurrent_requests: Some(service.max_concurrent_requests),
+        passive_health_check: service.passive_health_check.clone(),
+    };
+    let defaults = Limits {
+        max_connections: Some(defaults.max_connections),
+        max_pending_requests: Some(defaults.max_pending_requests),
+        max_concurrent_requests: Some(defaults.max_concurrent_requests),
+        passive_health_check: defaults.passive_health_check.clone(),
+    };
+    limits::of_gateway(&[&own], &defaults)
 }
 
 /// The transport socket of a listener; `None` without TLS.
-fn listener_tls(settings: &Tls, protocol: Protocol) -> Option<Value> {
+fn listener_tls(settings: &Tls<'_>, protocol: Protocol) -> Option<Value> {
     let own = settings.enabled.then(|| tls::secret(OWN_CERTIFICATE));
-    let secret = tls::external_secret(&settings.sds, &settings.sds).or(own)?;
+    let secret = tls::listener_secret(settings).or(own)?;
     Some(tls::public_tls(settings, &[secret], protocol))
 }
 
@@ -177,10 +188,10 @@ fn listener_tls(settings: &Tls, protocol: Protocol) -> Option<Value> {
 fn http_chains(
     builder: &mut Builder<'_>,
     listener: &IngressListener,
-    settings: &Tls,
+    settings: &Tls<'_>,
     backends: &[Backend<'_>],
 ) -> Vec<Value> {
-    let port = listener.port;
+    let port = or_zero(listener.port);
     let protocol = Protocol::parse(&listener.protocol);
     let filter = |builder: &mut Builder<'_>, name: String, hosts: Vec<Value>| {
         builder.add_shared_routes(builder.route_config(&name, hosts));
@@ -199,8 +210,12 @@ fn http_chains(
             continue;
         }
         let mut host = route::virtual_host(service, &domains, route::of_chain(backend.chain));
-        route::change_headers(&mut host, &backend.settings.headers);
-        let Some(secret) = tls::external_secret(&backend.settings.tls.sds, &settings.sds) else {
+        route::change_headers(
+            &mut host,
+            &backend.settings.request_headers,
+            &backend.settings.response_headers,
+        );
+        let Some(secret) = tls::service_secret(&backend.settings.tls.sds, settings) else {
             others.push(host);
             continue;
         };

@@ -8,10 +8,10 @@ use crate::config::Builder;
 use crate::encode::Kind;
 use crate::facts::Need;
 use crate::instances::{Network, Selection, Source};
-use crate::model::ServiceResolver;
 use crate::parts::listener::{self, Direction};
-use crate::parts::{Protocol, cluster, extension};
+use crate::parts::{Protocol, cluster, extension, limits};
 use agent_state::ServiceGroup;
+use agent_state::entries::model::{BlockFields as _, ServiceResolver};
 
 pub(super) fn build(builder: &mut Builder<'_>) -> Option<()> {
     let view = builder.view;
@@ -55,12 +55,12 @@ fn datacenter_sni(builder: &Builder<'_>, datacenter: &str) -> String {
 
 fn new_cluster(builder: &Builder<'_>, name: &str, timeout: Option<Duration>) -> Value {
     let settings = builder.settings();
-    let timeout = timeout.or(settings.connect_timeout_ms.map(Into::into));
+    let timeout = timeout.or(settings.connect_timeout_ms);
     let mut cluster = cluster::new(name, timeout, Protocol::Tcp);
-    cluster::set_limits(
+    limits::apply(
         &mut cluster,
         &settings.limits,
-        settings.passive_health_check.as_ref(),
+        &settings.passive_health_check,
     );
     cluster
 }
@@ -83,13 +83,16 @@ fn add_datacenter(builder: &mut Builder<'_>, datacenter: &str) -> String {
 
 /// Adds a cluster for a service of this datacenter, and for each of its subsets.
 fn add_service(builder: &mut Builder<'_>, service: &str) {
-    let resolver: ServiceResolver = builder.view.entry(service).unwrap_or_default();
-    for (subset, settings) in &builder.served_subsets(service, &resolver) {
+    let resolver = builder
+        .view
+        .entry(service)
+        .unwrap_or(ServiceResolver::unset());
+    for (subset, settings) in &builder.served_subsets(service, resolver) {
         // Envoy converts the server name to lower case before it looks for the cluster.
         let name = builder
             .sni(service, subset, builder.datacenter())
             .to_ascii_lowercase();
-        let mut cluster = new_cluster(builder, &name, resolver.connect_timeout);
+        let mut cluster = new_cluster(builder, &name, resolver.connect_timeout.get());
         // Skip hash-based policies, because the gateway cannot see the requests.
         if !resolver.load_balancer.is_hashing() {
             cluster::set_balancer(&mut cluster, &resolver.load_balancer);

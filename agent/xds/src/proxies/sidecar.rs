@@ -9,13 +9,14 @@ use super::{conflicts, transparent, upstreams};
 use crate::config::Builder;
 use crate::encode::Kind;
 use crate::fields::{Fields as _, extend, seconds};
-use crate::model::{ExposedPath, Proxy, Read as _};
 use crate::parts::inbound::Inbound;
 use crate::parts::listener::{self, CONNECTION_MANAGER, Direction};
 use crate::parts::rbac::{Intentions, Layer};
 use crate::parts::tls::OWN_CERTIFICATE;
 use crate::parts::{Protocol, cluster, custom, extension, route, single_address, socket_address};
-use agent_state::topology;
+use crate::registration::Proxy;
+use crate::values::or_zero;
+use agent_state::entries::model::ExposedPath;
 
 const PUBLIC_LISTENER: &str = "public_listener";
 const LOCAL_APP: &str = "local_app";
@@ -146,9 +147,7 @@ fn permissive_chain(builder: &Builder<'_>) -> Option<Value> {
     let is_permissive = |proxy: &Proxy| proxy.mutual_tls_mode == "permissive";
     // Only config entries can enable permissive mode, not the registration.
     if !(builder.agent.uses_central_config && is_permissive(proxy)) {
-        if proxy.is_transparent()
-            && is_permissive(&Proxy::from_json(&topology::proxy(builder.service)))
-        {
+        if proxy.is_transparent() && is_permissive(&Proxy::registered(builder.service)) {
             builder.view.warn(
                 "MutualTLSMode of a registration cannot be permissive: set it in service-defaults",
             );
@@ -228,7 +227,7 @@ fn add_exposed_paths(builder: &mut Builder<'_>) {
     let mut listeners = BTreeMap::<_, Vec<_>>::new();
     let paths = &builder.proxy.expose.paths;
     for path in paths.iter().chain(&builder.agent.exposed_checks) {
-        if path.listener_port == 0 || path.local_path_port == 0 && !has_socket {
+        if path.listener_port <= 0 || path.local_path_port <= 0 && !has_socket {
             let path = &path.path;
             builder.view.warn(format!(
                 "the path {path:?} is not exposed: set its ListenerPort and LocalPathPort"
@@ -236,7 +235,7 @@ fn add_exposed_paths(builder: &mut Builder<'_>) {
             continue;
         }
         // A health check's path must not share a listener that is open to all sources.
-        let listener = (path.listener_port, path.parsed_from_check);
+        let listener = (or_zero(path.listener_port), path.parsed_from_check);
         listeners.entry(listener).or_default().push(path);
     }
     for paths in listeners.values() {
@@ -246,7 +245,7 @@ fn add_exposed_paths(builder: &mut Builder<'_>) {
 
 /// Adds the cluster of an exposed path, and returns the route to it.
 fn add_exposed_cluster(builder: &mut Builder<'_>, path: &ExposedPath) -> Value {
-    let local_port = path.local_path_port;
+    let local_port = or_zero(path.local_path_port);
     let is_of_service = local_port == 0 || local_port == builder.proxy.local_service_port;
     let is_http2 = |protocol: &str| Protocol::parse(protocol).is_http2();
     let (protocol, suffix) =
@@ -267,7 +266,7 @@ fn add_exposed_cluster(builder: &mut Builder<'_>, path: &ExposedPath) -> Value {
 /// Adds the listener of paths that share a port. It is named after the first one, and accepts HTTP/1 and HTTP/2.
 fn add_exposed_listener(builder: &mut Builder<'_>, paths: &[&ExposedPath]) {
     let first = paths[0];
-    let port = first.listener_port;
+    let port = or_zero(first.listener_port);
     let letters = first
         .path
         .replace(|letter: char| !letter.is_ascii_alphanumeric(), "");

@@ -6,22 +6,25 @@ use crate::config::Builder;
 use crate::encode::Kind;
 use crate::fields::{extend, seconds};
 use crate::instances::{Network, Selection, Source};
-use crate::model::{
-    Destination, Proxy, Read as _, ServiceDefaults, ServiceResolver, TerminatingGateway,
-};
 use crate::parts::inbound::Inbound;
 use crate::parts::listener::{self, Direction};
 use crate::parts::{Protocol, cluster, mistakes, route, socket_address, tls};
-use agent_state::entries::central_config;
-use agent_state::entries::gateways::{GatewayService, TERMINATING};
+use crate::registration::Proxy;
+use crate::values::{self, or_zero};
+use agent_state::entries::gateways::GatewayService;
 use agent_state::entries::intentions::ANY;
+use agent_state::entries::model::{
+    BlockFields as _, Destination, ServiceDefaults, ServiceResolver, TerminatingGateway,
+};
+use agent_state::entries::{Kind as EntryKind, central_config};
 
 pub(super) fn build(builder: &mut Builder<'_>) -> Option<()> {
-    let entry = builder.view.entry(builder.identity()).unwrap_or_default();
+    let unset = TerminatingGateway::default();
+    let entry = builder.view.entry(builder.identity()).unwrap_or(&unset);
     let mut chains = Vec::new();
     for linked in builder.view.gateway_services(builder.identity()) {
-        if linked.kind == TERMINATING {
-            chains.extend(add_service(builder, &entry, linked));
+        if linked.kind == EntryKind::TerminatingGateway {
+            chains.extend(add_service(builder, entry, linked));
         }
     }
     for address in builder.bind_addresses() {
@@ -51,10 +54,10 @@ fn add_service(
 
     let certificate = format!("connect_leaf~{service}");
     let leaf = builder.add_leaf(&certificate, service, Vec::new());
-    let central = Proxy::from_json(&central_config::merged(service, &Value::Null, view));
+    let central = Proxy::read(central_config::merged(service, Value::Null, view));
     let protocol = Protocol::parse(&central.config.protocol);
     let intentions = builder.intentions(service, &central.envoy_extensions);
-    let resolver: ServiceResolver = view.entry(service).unwrap_or_default();
+    let resolver = view.entry(service).unwrap_or(ServiceResolver::unset());
     if leaf.is_none() {
         return Vec::new();
     }
@@ -64,11 +67,11 @@ fn add_service(
     let keeps_host = listed.is_some_and(|listed| listed.disable_auto_host_rewrite);
     let destination = view
         .entry::<ServiceDefaults>(service)
-        .and_then(|defaults| defaults.destination);
+        .and_then(|defaults| defaults.destination.get());
     let options = protocol.is_http().then(|| {
         json!({
             "auto_host_rewrite": (!keeps_host && destination.is_none()).then_some(true),
-            "timeout": resolver.request_timeout.map(seconds),
+            "timeout": values::timeout(resolver.request_timeout).map(seconds),
             "hash_policy": route::hash_policies(&resolver.load_balancer),
         })
     });
@@ -77,7 +80,7 @@ fn add_service(
         builder.datacenter()
     );
 
-    let clusters = add_clusters(builder, linked, &resolver, destination, protocol);
+    let clusters = add_clusters(builder, linked, resolver, destination, protocol);
     let chain = |name: String| {
         let mut chain = builder.inbound_chain(Inbound {
             stat_prefix: &stat_prefix,
@@ -99,13 +102,13 @@ fn add_clusters(
     builder: &mut Builder<'_>,
     linked: &GatewayService,
     resolver: &ServiceResolver,
-    destination: Option<Destination>,
+    destination: Option<&Destination>,
     protocol: Protocol,
 ) -> Vec<String> {
     let service = &linked.service;
     let datacenter = builder.datacenter();
-    let own_timeout = builder.settings().connect_timeout_ms.map(Into::into);
-    let timeout = resolver.connect_timeout.or(own_timeout);
+    let own_timeout = builder.settings().connect_timeout_ms;
+    let timeout = resolver.connect_timeout.get().or(own_timeout);
     let more = json!({"transport_socket": onward_tls(linked), "outlier_detection": {}});
     let new = |name: &str| {
         let mut cluster = cluster::new(name, timeout, protocol);
@@ -126,7 +129,10 @@ fn add_clusters(
             let name = builder.destination_sni(service, address);
             if !builder.has_cluster(&name) {
                 let mut cluster = new(&name);
-                cluster::set_address(&mut cluster, socket_address(address, destination.port));
+                cluster::set_address(
+                    &mut cluster,
+                    socket_address(address, or_zero(destination.port)),
+                );
                 builder.add(Kind::Cluster, cluster);
                 names.push(name);
             }

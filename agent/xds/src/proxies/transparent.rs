@@ -5,7 +5,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv6Addr};
-use std::time::Duration;
 
 use serde_json::{Value, json};
 
@@ -16,10 +15,14 @@ use crate::encode::Kind;
 use crate::facts::Need;
 use crate::fields::{Fields as _, extend};
 use crate::instances::{Network, Selection, Source};
-use crate::model::{Action, Chain, Destination, Read as _, ServiceDefaults, Target, Upstream};
+use crate::parts::chain::ChainExt as _;
 use crate::parts::listener::{self, Direction};
-use crate::parts::{Protocol, cluster, mistakes, route, single_address};
+use crate::parts::{Protocol, cluster, limits, mistakes, route, single_address};
+use crate::registration::Upstream;
+use crate::values::{or_zero, positive};
+use agent_state::entries::chain::{Chain, Target};
 use agent_state::entries::intentions::ANY;
+use agent_state::entries::model::{Destination, ServiceDefaults};
 use agent_state::{ServiceGroup, topology};
 
 const PORT: u32 = 15001;
@@ -51,8 +54,8 @@ pub(super) fn add(builder: &mut Builder<'_>) {
         let defaults = builder
             .view
             .entry::<ServiceDefaults>(&upstream.destination_name);
-        if let Some(destination) = defaults.and_then(|defaults| defaults.destination) {
-            add_destination(builder, upstream, &destination, &mut chains);
+        if let Some(destination) = defaults.and_then(|defaults| defaults.destination.get()) {
+            add_destination(builder, upstream, destination, &mut chains);
         } else if let Some(chain) = builder.chain_of(upstream) {
             add_service(builder, upstream, chain, &mut chains);
             targets.extend(
@@ -66,7 +69,7 @@ pub(super) fn add(builder: &mut Builder<'_>) {
 
     let is_open = !builder.mesh.transparent_proxy.mesh_destinations_only;
     let default_chain = is_open.then(|| {
-        let mut cluster = cluster::new(ORIGINAL_DESTINATION, None::<Duration>, Protocol::Tcp);
+        let mut cluster = cluster::new(ORIGINAL_DESTINATION, None, Protocol::Tcp);
         cluster::set_original_destination(&mut cluster);
         builder.add(Kind::Cluster, cluster);
         let stat_prefix = format!("upstream.{ORIGINAL_DESTINATION}");
@@ -78,7 +81,7 @@ pub(super) fn add(builder: &mut Builder<'_>) {
         .into_iter()
         .chain(chains.tls_inspector());
     let filters: Vec<Value> = filters.collect();
-    let port = port.map_or(PORT, u32::from);
+    let port = positive(port).map_or(PORT, u32::from);
     let chains = chains.finish(builder);
     for host in ["127.0.0.1"]
         .into_iter()
@@ -122,11 +125,11 @@ fn upstreams(builder: &Builder<'_>) -> Vec<Upstream> {
     let source = builder.identity();
     let entries = view.intentions(Need::IntentionsFrom(source.to_owned()));
     let mut allowed = BTreeMap::new();
-    for entry in entries.unwrap_or_default() {
-        for intention in entry.local_sources() {
+    for (to, entry) in entries.unwrap_or_default() {
+        for intention in entry.sources.iter().filter(|source| source.is_local()) {
             allowed.insert(
-                (entry.name.to_lowercase(), &*intention.name),
-                intention.action != Some(Action::Deny),
+                (to.to_lowercase(), &*intention.name),
+                intention.action != "deny",
             );
         }
     }
@@ -141,7 +144,7 @@ fn upstreams(builder: &Builder<'_>) -> Vec<Upstream> {
     // Merging central configuration needs the registration in its stored JSON form.
     let mut proxy = topology::proxy(builder.service);
     let registered: BTreeMap<String, &Value> = (proxy.list("Upstreams").iter())
-        .map(|json| (Upstream::from_json(json), json))
+        .map(|json| (Upstream::read(json.clone()), json))
         .filter(|(upstream, _)| upstream.destination_peer.is_none())
         .map(|(upstream, json)| (id_of(&upstream, builder.datacenter()), json))
         .collect();
@@ -154,7 +157,7 @@ fn upstreams(builder: &Builder<'_>) -> Vec<Upstream> {
     let upstreams: Vec<Value> = names.map(upstream).collect();
     let count = upstreams.len();
     extend(&mut proxy, json!({"Upstreams": upstreams}));
-    let proxy = merged(builder.service, &proxy, builder.agent, view);
+    let proxy = merged(builder.service, proxy, builder.agent, view);
     // Drop the upstreams that the merge has appended, because they only come from config entries and not from intentions.
     proxy.upstreams.into_iter().take(count).collect()
 }
@@ -211,7 +214,7 @@ fn add_dialed_directly(builder: &mut Builder<'_>, targets: &[&Target], chains: &
         }
         let sni = builder.sni(service, "", datacenter);
         let name = format!("passthrough~{sni}");
-        let mut cluster = cluster::new(&name, target.connect_timeout, Protocol::Tcp);
+        let mut cluster = cluster::new(&name, target.connect_timeout.get(), Protocol::Tcp);
         cluster::set_original_destination(&mut cluster);
         cluster["transport_socket"] = builder.outgoing_tls(&sni, service, datacenter);
         builder.add(Kind::Cluster, cluster);
@@ -233,7 +236,7 @@ fn add_destination(
     let service = &upstream.destination_name;
     let settings = &upstream.config;
     let datacenter = builder.datacenter();
-    let port = destination.port;
+    let port = or_zero(destination.port);
     let protocol = Protocol::parse(&settings.protocol);
     for address in destination
         .addresses
@@ -242,10 +245,10 @@ fn add_destination(
     {
         let name = builder.destination_sni(service, address);
         let mut cluster = cluster::new(&name, settings.connect_timeout_ms, protocol);
-        cluster::set_limits(
+        limits::apply(
             &mut cluster,
             &settings.limits,
-            settings.passive_health_check.as_ref(),
+            &settings.passive_health_check,
         );
         cluster["transport_socket"] = builder.outgoing_tls(&name, service, datacenter);
         let gateways = Selection::new(Source::Mesh, service, datacenter);

@@ -6,9 +6,9 @@ use crate::assignment::Assignment;
 use crate::config::Builder;
 use crate::encode::Kind;
 use crate::instances::{Selection, Source};
-use crate::model::Upstream;
 use crate::parts::listener::{self, Direction};
-use crate::parts::{Protocol, cluster, custom, route};
+use crate::parts::{Protocol, cluster, custom, limits, route};
+use crate::registration::Upstream;
 
 const CUSTOM_LISTENER: &str = "envoy_listener_json";
 
@@ -141,10 +141,10 @@ fn prepared_query(builder: &mut Builder<'_>, id: &str, upstream: &Upstream) -> V
     );
     let protocol = Protocol::parse(&settings.protocol);
     let mut cluster = cluster::new(&name, settings.connect_timeout_ms, protocol);
-    cluster::set_limits(
+    limits::apply(
         &mut cluster,
         &settings.limits,
-        settings.passive_health_check.as_ref(),
+        &settings.passive_health_check,
     );
 
     // The service and the datacenter are only known from the query's result, because the query may fail over to another

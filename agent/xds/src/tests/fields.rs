@@ -7,10 +7,11 @@ use std::sync::Arc;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{World, gateway, sidecar};
+use super::{World, gateway, sidecar, stored};
 use crate::{Encoder, Need, Resource, warnings};
 use agent_state::CheckStatus::{Passing, Warning};
-use agent_state::{ServiceAddress, entries};
+use agent_state::ServiceAddress;
+use agent_state::entries::{self, Kind};
 
 /// Kinds and path prefixes of fields that no proxy needs. An empty string matches everything.
 const NOT_FOR_PROXIES: &[(&str, &str)] = &[
@@ -61,7 +62,7 @@ fn examples() -> Vec<Example> {
         yaml.apply_merge().unwrap();
         let mut example: Example = serde_yaml::from_value(yaml).unwrap();
         for entry in &mut example.entries {
-            *entry = entries::body(&entries::read(entry.take()).unwrap());
+            *entry = entries::read(entry.take()).unwrap().body();
         }
         example
     };
@@ -72,7 +73,7 @@ impl Example {
     /// Builds the example. Also returns the resources, because the encoder reuses them while they are held.
     fn effect(&self, encoder: &Encoder) -> (Effect, Vec<Arc<Resource>>) {
         let mut world = World {
-            entries: self.entries.clone(),
+            entries: self.entries.iter().map(stored).collect(),
             ..World::default()
         };
         let plain = |kind, name| gateway(kind, name, json!({}));
@@ -115,18 +116,36 @@ fn change(value: &mut Value, path: &[&str]) -> bool {
     true
 }
 
-/// Whether writing an entry with this field gives a warning.
-fn is_warned_about(kind: &str, path: &str) -> bool {
-    let mut entry = path.rsplit('.').fold(json!("x"), |inner, step| match step {
-        "*" => json!([inner]),
-        name => json!({name: inner}),
-    });
-    entry["Kind"] = kind.into();
-    if kind == "jwt-provider" {
-        // The field is required.
-        entry["JSONWebKeySet"] = "x".into();
+/// The warnings for entries that have only this field, with a string or a number in it.
+fn warnings_about(kind: Kind, path: &str) -> Vec<String> {
+    const MAPS: [&str; 2] = ["Failover", "Subsets"];
+
+    let with_value = |value: Value| {
+        let mut entry = path.rsplit('.').fold(value, |inner, step| match step {
+            "*" => json!([inner]),
+            name if MAPS.contains(&name) => json!({name: {"x": inner[0]}}),
+            name => json!({name: inner}),
+        });
+        entry["Kind"] = kind.as_str().into();
+        if kind == Kind::JwtProvider {
+            // The field is required.
+            entry["JSONWebKeySet"] = json!({"Local": {}});
+        }
+        warnings::unsupported(stored(&entry).fields().unwrap())
+    };
+    [json!("1"), json!(1)].map(with_value).concat()
+}
+
+#[test]
+fn the_warning_about_an_unsupported_field_starts_with_its_path() {
+    for (kind, path) in entries::field_paths() {
+        for warning in warnings_about(kind, &path) {
+            let (place, _) = warning.split_once(' ').unwrap();
+            let place = place.replace("[0]", ".*").replace("[\"x\"]", ".*");
+            let is_named = format!("{path}.").starts_with(&format!("{place}."));
+            assert!(is_named || place == "JSONWebKeySet", "{path}: {warning}");
+        }
     }
-    !warnings::unsupported(&entry).is_empty()
 }
 
 #[test]
@@ -153,16 +172,16 @@ fn no_config_entry_field_for_proxies_is_silently_ignored() {
         })
     };
     let mut ignored = entries::field_paths();
-    assert!(ignored.contains(&("service-splitter", "Splits.*.Weight".to_owned())));
+    assert!(ignored.contains(&(Kind::ServiceSplitter, "Splits.*.Weight".to_owned())));
     ignored.retain(|(kind, path)| {
         let mut marks = NOT_FOR_PROXIES.iter();
-        !marks.any(|(of, start)| ["", kind].contains(of) && path.starts_with(start))
-            && !is_warned_about(kind, path)
-            && !is_applied(kind, path)
+        !marks.any(|(of, start)| ["", kind.as_str()].contains(of) && path.starts_with(start))
+            && warnings_about(*kind, path).is_empty()
+            && !is_applied(kind.as_str(), path)
     });
     assert!(
         ignored.is_empty(),
-        "apply these fields and add them to fields.yaml, or list them in warnings.rs: {ignored:#?}"
+        "apply these fields and add them to fields.yaml, or warn about them in warnings/unsupported.rs: {ignored:#?}"
     );
 }
 

@@ -105,9 +105,8 @@ fn rbac_rules_and_tls_handshakes_agree_with_authorize_for_every_combination_of_w
             }
         }
         let served = api(&world);
-        let all = intentions::all(&stored);
         for source in ["web", "other"] {
-            let deciding = intentions::deciding(&all, source, "api");
+            let deciding = intentions::deciding(intentions::all(&stored), source, "api");
             let expected = deciding.map_or(!world.denies_by_default, |intention| {
                 intention.action() == "allow"
             });
@@ -336,7 +335,7 @@ fn lower_case_methods_in_a_deny_permission_are_normalized() {
     );
     // Store the entry unnormalized, as an older version did.
     let mut world = World::default();
-    world.http().entries.push(entry);
+    world.http().entries.insert(super::stored(&entry).into());
     assert!(rules(&api(&world)).to_string().contains("DELETE"));
 }
 

@@ -8,7 +8,7 @@ use crate::{Kind, entry_warnings};
 use agent_state::entries;
 
 fn warnings(entry: &Value) -> Vec<String> {
-    entry_warnings(&entries::body(&entries::read(entry.clone()).unwrap()))
+    entry_warnings(&entries::read(entry.clone()).unwrap())
 }
 
 fn router(name: &str, route: Value) -> Value {

@@ -1,6 +1,6 @@
 //! Merges `proxy-defaults` and `service-defaults` into the proxies and gateways that this agent shows.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,9 +11,7 @@ use tokio::time::sleep;
 
 use crate::Context;
 use agent_node::{CacheControl, Error, Found, ReadOptions, Reply};
-use agent_state::entries::chain::EntryLookup;
-use agent_state::entries::{self, central_config};
-use agent_state::name::fold;
+use agent_state::entries::{EntryList, Kind, central_config};
 use agent_state::{ConfigEntry, Query, Service, queries};
 
 /// Timeout for reading from the servers. After it, the registration is shown unmerged.
@@ -23,13 +21,10 @@ const READ_TIME_MAX: Duration = Duration::from_secs(2);
 const WAIT_MAX: Duration = Duration::from_secs(300);
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
-const SERVICE_DEFAULTS: &str = "service-defaults";
-
 /// The config entries that apply to proxies.
 #[derive(Default)]
 pub(super) struct CentralConfig {
-    /// The entries, keyed by kind and case-folded name.
-    entries: BTreeMap<(String, String), Arc<ConfigEntry>>,
+    entries: EntryList,
     /// The queries that were run, with their indexes.
     asked: Vec<(Query, u64)>,
     has_failed: bool,
@@ -47,7 +42,9 @@ impl CentralConfig {
             .filter_map(|upstream| upstream["DestinationName"].as_str())
             .collect();
         names.insert(destination(service, &proxy));
-        let queries = names.into_iter().map(|name| entry(SERVICE_DEFAULTS, name));
+        let queries = names
+            .into_iter()
+            .map(|name| entry(Kind::ServiceDefaults, name));
         let queries = queries.collect();
         Self::read(context, queries, pending()).await
     }
@@ -57,7 +54,7 @@ impl CentralConfig {
     /// Clients poll the service list with short timeouts, so during a known outage this returns without waiting and uses only
     /// cached entries.
     pub(super) async fn of_all(context: &Context) -> Self {
-        let kind = SERVICE_DEFAULTS.to_owned();
+        let kind = Kind::ServiceDefaults.into();
         let until_outage = async {
             let api = context.node();
             let is_outage = api.route().are_all_servers_silent()
@@ -83,7 +80,7 @@ impl CentralConfig {
             return central;
         }
 
-        queries.push(entry("proxy-defaults", "global"));
+        queries.push(entry(Kind::ProxyDefaults, "global"));
         let finds: Vec<_> = queries
             .iter()
             .map(|query| find(context, query, 0))
@@ -96,23 +93,24 @@ impl CentralConfig {
         };
 
         central.has_failed = found.is_none();
+        let mut entries = Vec::new();
         for (query, found) in queries.into_iter().zip(found.unwrap_or_default()) {
             let Some(found) = found else { continue };
             // On the wire, the answer to a query for one entry is a list too.
             let reply: Result<Reply<Vec<Arc<ConfigEntry>>>, _> = found.reply(&query).await.typed();
             let Ok(reply) = reply else { continue };
-            for entry in reply.answer {
-                central.entries.insert(key(&entry.kind, &entry.name), entry);
-            }
+            entries.extend(reply.answer);
             central.asked.push((query, reply.index));
         }
+        central.entries = entries.into();
         central
     }
 
     /// Merges these entries into the `Proxy` object of a proxy or gateway.
     pub(super) fn merge(&self, service: &Service, proxy: &mut Value) {
         if !service.kind.is_empty() && !self.entries.is_empty() {
-            *proxy = central_config::merged(destination(service, proxy), proxy, self);
+            let name = destination(service, proxy).to_owned();
+            *proxy = central_config::merged(&name, proxy.take(), &self.entries);
         }
     }
 
@@ -147,23 +145,8 @@ impl CentralConfig {
     }
 }
 
-impl EntryLookup for CentralConfig {
-    fn find(&self, kind: &str, name: &str) -> Option<Value> {
-        Some(entries::show(self.entries.get(&key(kind, name))?))
-    }
-
-    fn of_kind(&self, kind: &str) -> Vec<Value> {
-        let found = self.entries.values().filter(|entry| entry.kind == kind);
-        found.map(|entry| entries::show(entry)).collect()
-    }
-}
-
-fn key(kind: &str, name: &str) -> (String, String) {
-    (kind.to_owned(), fold(name).into_owned())
-}
-
-fn entry(kind: &str, name: &str) -> Query {
-    queries::entry(kind.to_owned(), name.to_owned()).into()
+fn entry(kind: Kind, name: &str) -> Query {
+    queries::entry(kind.into(), name.to_owned()).into()
 }
 
 /// The `Proxy` object of a proxy or gateway.

@@ -21,12 +21,11 @@ use crate::request::{Params, Request};
 use crate::response::{Body, Response};
 use crate::result_filter::ResultFilter;
 use agent_node::{BoundedCache, WholeCatalog};
-use agent_state::entries::central_config::Modes;
-use agent_state::entries::gateways::{API, INGRESS, TERMINATING};
+use agent_state::entries::{EntryList, Kind, central_config};
 use agent_state::filter::schema;
 use agent_state::name::fold;
 use agent_state::views::HealthView;
-use agent_state::{NodeInfo, ServiceHealth, queries};
+use agent_state::{NodeInfo, ProxyMode, ServiceHealth, queries};
 
 pub(crate) const ENDPOINTS: &[Endpoint] =
     &[
@@ -150,13 +149,16 @@ async fn apply_central_modes(
     if !services.iter().any(|summary| summary.inherits_mode()) {
         return Ok(());
     }
-    let mut modes = Modes::default();
-    for kind in ["proxy-defaults", "service-defaults"] {
-        let entries = read_now(context, params, queries::entries(kind.to_owned())).await?;
-        entries.iter().for_each(|entry| modes.add(entry));
+    let mut defaults = Vec::new();
+    for kind in [Kind::ProxyDefaults, Kind::ServiceDefaults] {
+        defaults.extend(read_now(context, params, queries::entries(kind.into())).await?);
     }
+    let defaults = EntryList::from(defaults);
     for summary in services {
-        if summary.inherits_mode() && modes.is_transparent(&summary.name) {
+        if summary.inherits_mode()
+            && ProxyMode::parse(central_config::mode(&summary.name, &defaults))
+                == ProxyMode::Transparent
+        {
             Arc::make_mut(summary).transparent_proxy = true;
         }
     }
@@ -173,7 +175,10 @@ async fn with_gateways(
 
     let mut behind_gateway = BTreeSet::new();
     for summary in &mut services {
-        if ![API, INGRESS, TERMINATING].contains(&&*summary.kind) {
+        if !matches!(
+            summary.kind.parse(),
+            Ok(Kind::ApiGateway | Kind::IngressGateway | Kind::TerminatingGateway)
+        ) {
             continue;
         }
         let gateway = summary.name.to_string();

@@ -7,8 +7,9 @@ use serde::{Serialize, Serializer};
 
 use super::instances::{InstanceCounter, InstanceCounts};
 use agent_state::entries::intentions::EXTERNAL_SOURCE;
-use agent_state::topology::{self, CONNECT_PROXY};
+use agent_state::topology::CONNECT_PROXY;
 use agent_state::{CheckStatus, ServiceHealth};
+use agent_state::{ProxyMode, ProxyOutline};
 
 /// The summary of a service.
 #[derive(Clone, Default, Serialize)]
@@ -138,14 +139,12 @@ impl<'a> Summary<'a> {
 
     /// Adds an instance of the service's proxy. The service is transparent only if all proxies are.
     fn add_proxy(&mut self, instance: &'a ServiceHealth) {
-        let proxy = topology::proxy(&instance.service);
-        let instance_id = proxy["DestinationServiceID"].as_str().unwrap_or_default();
-        self.counter.add_proxy(instance, instance_id);
-        let transparent = topology::is_transparent(&proxy);
-        self.transparent_proxy = transparent && (self.transparent_proxy || !self.has_proxy);
+        let proxy = ProxyOutline::of(&instance.service);
+        self.counter.add_proxy(instance, proxy.instance_id());
+        let is_transparent = proxy.mode() == ProxyMode::Transparent;
+        self.transparent_proxy = is_transparent && (self.transparent_proxy || !self.has_proxy);
         self.has_proxy = true;
-        let has_mode = proxy["Mode"].as_str().is_some_and(|mode| !mode.is_empty());
-        self.has_direct_proxy |= has_mode && !transparent;
+        self.has_direct_proxy |= proxy.mode() == ProxyMode::Direct;
         self.add_checks(instance);
     }
 }

@@ -12,8 +12,8 @@ use crate::endpoint::{Endpoint, endpoint};
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::Response;
-use agent_state::entries::gateways::{GatewayService, INGRESS};
-use agent_state::entries::intentions::{self, Intention};
+use agent_state::entries::gateways::GatewayService;
+use agent_state::entries::{Kind, intentions};
 use agent_state::topology::{Decision, Source, TopologyRequest};
 use agent_state::{GatewayBackend, ServiceTopology, TopologySide, queries};
 
@@ -59,7 +59,7 @@ async fn topology(context: &Context, request: &Request) -> Result<Response, Erro
 fn is_ingress(kind: Option<&str>) -> Result<bool, Error> {
     match kind {
         Some("") => Ok(false),
-        Some(INGRESS) => Ok(true),
+        Some(kind) if *kind == Kind::IngressGateway => Ok(true),
         Some(other) => Err(Error::bad_request(format!(
             "Unsupported service kind {other:?}"
         ))),
@@ -126,7 +126,7 @@ fn links<'a>(side: &'a TopologySide, datacenter: &'a str) -> Vec<LinkView<'a>> {
         };
         match summed.remove(&link.name.to_lowercase()) {
             // Proxies and non-ingress gateways are not shown in the topology.
-            Some(summary) if !["", INGRESS].contains(&&*summary.kind) => {}
+            Some(summary) if !["", Kind::IngressGateway.as_str()].contains(&&*summary.kind) => {}
             Some(summary) => shown.push(view(summary)),
             None if link.source == Source::Routing => {
                 let mut summary = Summary::of(&link.name);
@@ -206,7 +206,6 @@ fn addresses(said: &GatewayService, datacenter: &str, domains: &[String]) -> Vec
 async fn gateway_intentions(context: &Context, request: &Request) -> Result<Response, Error> {
     let query = queries::gateway_intentions(request.name("Missing gateway name")?);
     let (entries, headers) = read(context, &request.params, &query).await?;
-    let found = intentions::all(&entries);
-    let shown: Vec<_> = found.iter().map(Intention::show).collect();
+    let shown = intentions::all(&entries);
     Ok(headers.add_to(context.json(&request.params, &shown)))
 }

@@ -47,9 +47,17 @@ fn plain_http_and_grpc_checks_run_through_the_proxy() {
     test.check(json!({"Name": "d", "ServiceID": "web", "TCP": "localhost:1", "Interval": "1s"}));
     test.check(json!({"Name": "e", "HTTP": "http://localhost/", "Interval": "1s"}));
     assert_eq!(test.exposed_ports(), [21500, 21501, 0, 0, 0]);
+    let exposed =
+        |listener_port, path: &str, local_path_port, protocol: &str| agent_xds::ExposedPath {
+            listener_port,
+            path: path.to_owned(),
+            local_path_port,
+            protocol: protocol.to_owned(),
+            parsed_from_check: true,
+        };
     let wanted = [
-        agent_xds::ExposedPath::of_check(21500, "/health", 8080, "http"),
-        agent_xds::ExposedPath::of_check(21501, "/grpc.health.v1.Health/Check", 9090, "http2"),
+        exposed(21500, "/health", 8080, "http"),
+        exposed(21501, "/grpc.health.v1.Health/Check", 9090, "http2"),
     ];
     assert_eq!(test.table.exposed_checks("proxy"), wanted);
     assert!(test.table.exposed_checks("web").is_empty());

@@ -13,7 +13,7 @@ use agent_ca::{self as ca, Leaf, SharedLeaf, Signed, Update, spiffe};
 use agent_env::with_jitter;
 use agent_raft::run_blocking;
 use agent_rpc::{Answer, call};
-use agent_state::entries::gateways::{API, INGRESS};
+use agent_state::entries::Kind;
 use agent_state::{CaCommand, CaRoots, Command, Outcome, Store, WriteId, queries};
 
 /// Pause after a failed renewal while the old certificate is still valid. A random time of up to the same length is added,
@@ -193,9 +193,9 @@ impl Route<'_> {
 
 /// Whether a service is a gateway for clients outside the mesh.
 fn has_ingress_entry(store: &Store, service: &str) -> bool {
-    [INGRESS, API]
+    [Kind::IngressGateway, Kind::ApiGateway]
         .into_iter()
-        .any(|kind| store.entry(kind, service).is_some())
+        .any(|kind| store.entry(kind.as_str(), service).is_some())
 }
 
 /// Whether this is a client agent whose cache cannot refresh the CA roots.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 
 use super::address_index::AddressIndex;
+use super::mesh_links::MeshLinks;
 use super::summary::KindCounts;
 use super::{Check, CheckStatus, SERF_HEALTH, Service};
 use crate::store::counts::{count_down, count_up};
@@ -23,6 +24,7 @@ pub(in crate::store) struct Lookups {
     pub(in crate::store) gossip_nodes: OrdSet<Arc<str>>,
     pub(in crate::store) addresses: AddressIndex,
     pub(in crate::store) instances: usize,
+    pub(in crate::store) links: MeshLinks,
     /// Number of distinct names in `names`.
     pub(super) service_names: usize,
     pub(super) kinds: KindCounts,
@@ -55,6 +57,7 @@ impl Lookups {
         old: Option<&Service>,
         new: Option<&Service>,
     ) {
+        self.links.replace(old, new);
         let [old_address, new_address] = [old, new].map(|row| row.map_or("", |row| &row.address));
         self.addresses.replace(node, old_address, new_address);
         if let Some(old) = old {

@@ -11,7 +11,7 @@ use super::table::{Catalog, ServiceRow, lower};
 use super::{
     Check, CheckStatus, Node, NodeInfo, Service, ServiceHealth, ServiceNode, ServicesOfNode,
 };
-use crate::entries::gateways::RegisteredService;
+use crate::entries::gateways::{RegisteredService, ServiceLookup};
 use crate::name::is_same_name;
 use crate::store::command::{Outcome, Refusal};
 use crate::store::{Indexes, Store};
@@ -124,10 +124,19 @@ impl Catalog {
             .collect()
     }
 
-    /// Every instance of every service, without its node.
-    pub(in crate::store) fn every_service(&self) -> impl Iterator<Item = &Service> {
-        let rows = self.nodes.values();
-        rows.flat_map(|row| row.services.values().map(|service| &**service))
+    /// The name of a service as its first instance spells it.
+    pub(in crate::store) fn spelling(&self, service: &str) -> Option<&str> {
+        let (_, first) = self.instance_rows(service).next()?;
+        Some(&first.service)
+    }
+
+    /// The proxies and native instances of a service.
+    pub(in crate::store) fn mesh_endpoints<'a>(
+        &'a self,
+        service: &str,
+    ) -> impl Iterator<Item = &'a Service> + use<'a> {
+        let rows = self.rows_of(self.mesh.get(&*lower(service)));
+        rows.map(|(_, endpoint)| &**endpoint)
     }
 
     /// The checks in `state` on nodes with this metadata. With `service`, only that service's own checks.
@@ -187,24 +196,6 @@ impl Catalog {
         passing: bool,
     ) -> Vec<ServiceHealth> {
         health_of(self.rows_of(self.mesh.get(&*lower(service))), tags, passing)
-    }
-
-    /// Services that are neither proxies nor gateways.
-    pub(in crate::store) fn known(&self) -> Vec<RegisteredService> {
-        let names = self.services.keys();
-        names.filter_map(|name| self.known_one(name)).collect()
-    }
-
-    pub(in crate::store) fn known_one(&self, service: &str) -> Option<RegisteredService> {
-        let mut instances = self.instance_rows(service);
-        let first = instances.find(|(_, service)| service.kind.is_empty())?.1;
-        let is_native = |service: &Service| service.mesh.as_ref().is_some_and(|mesh| mesh.native);
-        let outside = |service: &Service| service.kind.is_empty() && !is_native(service);
-        Some(RegisteredService {
-            name: first.service.clone(),
-            in_mesh: self.mesh.contains_key(&*lower(service)),
-            outside: outside(first) || instances.any(|(_, service)| outside(service)),
-        })
     }
 
     pub(in crate::store) fn services_on(&self, name: &str) -> Option<ServicesOfNode> {
@@ -358,6 +349,25 @@ impl Catalog {
                 let row = self.nodes.get(node)?;
                 Some((row, row.services.get(id)?))
             })
+    }
+}
+
+impl ServiceLookup for Catalog {
+    fn services(&self) -> Vec<RegisteredService> {
+        let names = self.services.keys();
+        names.filter_map(|name| self.service(name)).collect()
+    }
+
+    fn service(&self, service: &str) -> Option<RegisteredService> {
+        let mut instances = self.instance_rows(service);
+        let first = instances.find(|(_, service)| service.kind.is_empty())?.1;
+        let is_native = |service: &Service| service.mesh.as_ref().is_some_and(|mesh| mesh.native);
+        let outside = |service: &Service| service.kind.is_empty() && !is_native(service);
+        Some(RegisteredService {
+            name: first.service.clone(),
+            in_mesh: self.mesh.contains_key(&*lower(service)),
+            outside: outside(first) || instances.any(|(_, service)| outside(service)),
+        })
     }
 }
 

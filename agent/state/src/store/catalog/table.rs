@@ -9,7 +9,7 @@ use super::lookups::Lookups;
 use super::node_row::NodeRow;
 use super::session_checks::SessionChecks;
 use super::{Check, CheckStatus, Node, SERF_HEALTH, Service};
-use crate::entries::gateways::TERMINATING;
+use crate::entries::Kind;
 use crate::store::Change;
 use crate::store::command::{Deregister, Outcome, Refusal, Register};
 
@@ -535,7 +535,7 @@ impl Catalog {
         for service in services {
             names.insert(lower(&service.service));
             targets.extend(service.mesh_target());
-            if service.kind == TERMINATING {
+            if service.kind == Kind::TerminatingGateway {
                 change.changed_topics.all_mesh();
             }
         }
@@ -554,7 +554,7 @@ impl Catalog {
         if let Some(target) = service.mesh_target() {
             self.touch_mesh(change, target);
         }
-        if service.kind == TERMINATING {
+        if service.kind == Kind::TerminatingGateway {
             change.changed_topics.all_mesh();
         }
     }

@@ -99,7 +99,8 @@ impl Tables {
             RevisedTable::Entries => {
                 let (kind, name) = name.split_once('/')?;
                 self.entries
-                    .find(kind, name)
+                    .rows
+                    .row(kind, name)
                     .cloned()
                     .map(RowVersion::Entry)
             }

@@ -301,9 +301,9 @@ impl Tables {
             }
             RevisedTable::Entries => {
                 let rows = self.entries.rows.iter();
-                let newer = rows.filter(|(_, entry)| entry.modify_index > index);
+                let newer = rows.filter(|entry| entry.modify_index > index);
                 newer
-                    .map(|((kind, name), _)| format!("{kind}/{name}"))
+                    .map(|entry| format!("{}/{}", entry.kind, crate::name::fold(&entry.name)))
                     .collect()
             }
         };

@@ -1,13 +1,12 @@
 //! Tests of upstreams and downstreams.
 
-use std::sync::Arc;
-
 use serde_json::json;
 
 use super::*;
-use crate::entries::chain::tests::Written;
 use crate::entries::read;
-use crate::store::Mesh;
+use crate::store::tests::Fixture;
+use crate::store::virtual_ips::VirtualIps;
+use crate::{Command, ConfigEntryCommand, Deregister, Mesh, VirtualIp};
 
 /// A test catalog with config entries.
 #[derive(Default)]
@@ -75,31 +74,32 @@ impl Bench {
         self.entry(json!({"Kind": "service-intentions", "Name": to, "Sources": sources}))
     }
 
-    fn ask(&self, request: &TopologyRequest) -> Topology {
-        let mut known: Vec<RegisteredService> = Vec::new();
-        for service in self
-            .services
-            .iter()
-            .filter(|service| service.kind.is_empty())
-        {
-            let in_mesh =
-                |other: &Service| other.mesh_target().as_deref() == Some(&service.service);
-            known.push(RegisteredService {
-                name: service.service.clone(),
-                in_mesh: self.services.iter().any(in_mesh),
-                outside: true,
-            });
+    fn store(&self) -> Fixture {
+        let mut fixture = Fixture::new();
+        for (number, service) in self.services.iter().enumerate() {
+            let id = format!("{number:03}");
+            fixture.register(
+                "node",
+                vec![Service {
+                    id,
+                    ..service.clone()
+                }],
+                Vec::new(),
+            );
         }
-        let mut catalog = MeshCatalog::new(known, self.addressed.clone());
-        self.services
-            .iter()
-            .for_each(|service| catalog.add(service, &Written::new(&self.entries)));
-        let entries = self.entries.iter().cloned();
-        let rows: Vec<_> = entries
-            .map(|entry| Arc::new(read(entry).unwrap()))
-            .collect();
-        let intentions = crate::entries::intentions::all(&rows);
-        topology(request, &catalog, &intentions, &Written::new(&self.entries))
+        for entry in &self.entries {
+            let entry = Box::new(read(entry.clone()).unwrap());
+            fixture.apply(Command::Entry(ConfigEntryCommand::Set { entry, cas: None }));
+        }
+        let addressed = self.addressed.iter().zip(1..);
+        let addresses =
+            addressed.filter_map(|(name, offset)| VirtualIp::at(name, offset, Vec::new()));
+        fixture.store.tables.virtual_ips = VirtualIps::import(addresses.collect());
+        fixture
+    }
+
+    fn ask(&self, request: &TopologyRequest) -> Topology {
+        topology(request, &self.store().store.tables)
     }
 
     fn of(&self, service: &str) -> Topology {
@@ -208,7 +208,7 @@ fn transparent_proxies_have_the_upstreams_that_intentions_allow() {
         .sidecars("web", transparent())
         .sidecars("db cache", json!({}))
         .services("", "consul plain")
-        .services(INGRESS, "door")
+        .services("ingress-gateway", "door")
         .intention("db", "web", "allow")
         .intention("cache", "*", "allow")
         .intention("plain", "web", "deny");
@@ -354,7 +354,7 @@ fn ingress_gateway_is_a_downstream_of_its_services() {
     let door = |listeners: Value| json!({"Kind": "ingress-gateway", "Name": "door", "Listeners": listeners});
     let bench = || {
         Bench::default()
-            .services(INGRESS, "door")
+            .services("ingress-gateway", "door")
             .sidecars("web db", json!({}))
     };
     let request = TopologyRequest {
@@ -397,4 +397,35 @@ fn transparent_mode_may_come_from_proxy_defaults_or_service_defaults() {
     let modes = ["web", "db", "api"].map(|name| bench.of(name).transparent);
     assert_eq!(modes, [true, false, false]);
     assert_eq!(bench.allowing("web").upstreams.len(), 2);
+}
+
+#[test]
+fn downstream_is_listed_until_its_last_sidecar_with_that_upstream_is_gone() {
+    let bench = Bench::default()
+        .sidecars("web", to(&["db"]))
+        .sidecars("web", to(&["DB"]))
+        .services("", "db");
+    let mut fixture = bench.store();
+    let request = TopologyRequest {
+        service: "db".to_owned(),
+        ..TopologyRequest::default()
+    };
+    let count = |fixture: &Fixture| topology(&request, &fixture.store.tables).downstreams.len();
+
+    let changed = Bench::default().sidecars("web", to(&["cache"])).store();
+    let sidecar = changed
+        .store
+        .tables
+        .catalog
+        .mesh_endpoints("web")
+        .cloned()
+        .collect();
+    fixture.register("node", sidecar, Vec::new());
+    assert_eq!(count(&fixture), 1);
+
+    fixture.apply(Command::Deregister(Deregister::Service {
+        node: "node".to_owned(),
+        id: "002".to_owned(),
+    }));
+    assert_eq!(count(&fixture), 0);
 }

@@ -4,44 +4,45 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::Listener;
 use crate::config::Builder;
 use crate::encode::Kind;
 use crate::facts::{Fact, Need};
-use crate::model::{ApiGateway, Certificate, Read as _, Sds, Tls};
 use crate::parts::Protocol;
 use crate::parts::tls::{self, OWN_CERTIFICATE};
-use agent_state::entries::binding::FILE_CERTIFICATE;
+use crate::parts::tls_settings::Tls;
+use agent_state::entries::binding::Listener;
+use agent_state::entries::model::{ApiGateway, Sds};
+use agent_state::entries::{ConfigEntry, Entry, Kind as EntryKind};
 
 /// The TLS of a listener.
-pub(super) struct ListenerTls {
+pub(super) struct ListenerTls<'a> {
     /// Versions, cipher suites and `SDS`, with the gateway's as defaults.
-    settings: Tls,
+    settings: Tls<'a>,
     /// The listener's certificates, among which Envoy chooses by server name. Empty without TLS.
     secrets: Vec<Value>,
 }
 
-impl ListenerTls {
+impl<'a> ListenerTls<'a> {
     /// Adds the certificates of a listener as secrets.
     pub(super) fn of(
         builder: &mut Builder<'_>,
-        gateway: &ApiGateway,
-        listener: &Listener<'_>,
+        gateway: &'a ApiGateway,
+        listener: &Listener<'a>,
     ) -> Self {
-        let settings = gateway.tls_of(listener.settings);
+        let settings = Tls::of_api_gateway(gateway, listener.settings);
         builder.check_tls(&settings);
         let mut secrets = Vec::new();
         if shows_leaf(&settings, listener) {
             secrets.push(tls::secret(OWN_CERTIFICATE));
         }
         for (kind, name) in listener.certificates.iter().flatten() {
-            let secret = tls::secret(&add_secret(builder, kind, name));
+            let secret = tls::secret(&add_secret(builder, *kind, name));
             if !secrets.contains(&secret) {
                 secrets.push(secret);
             }
         }
         if secrets.is_empty() {
-            secrets.extend(tls::external_secret(&settings.sds, &settings.sds));
+            secrets.extend(tls::listener_secret(&settings));
         }
         Self { settings, secrets }
     }
@@ -58,14 +59,14 @@ impl ListenerTls {
         sds: &Sds,
         protocol: Protocol,
     ) -> Option<Value> {
-        if sds.cluster_name.is_none() && self.settings.sds.cluster_name.is_none() {
+        if sds.cluster_name.is_empty() && self.settings.sds_cluster.is_none() {
             builder.view.warn(format!(
                 "the routes with the certificate {:?} are not served: set TLS.SDS.ClusterName",
-                sds.cert_resource.as_ref()?
+                sds.cert_resource
             ));
             return None;
         }
-        let secret = tls::external_secret(sds, &self.settings.sds)?;
+        let secret = tls::service_secret(sds, &self.settings)?;
         Some(tls::public_tls(&self.settings, &[secret], protocol))
     }
 }
@@ -78,36 +79,43 @@ pub(super) fn certified_hosts(
 ) -> Vec<String> {
     let mut hosts = BTreeSet::new();
     let listeners = listeners.iter();
-    for listener in
-        listeners.filter(|listener| shows_leaf(&gateway.tls_of(listener.settings), listener))
+    for listener in listeners
+        .filter(|listener| shows_leaf(&Tls::of_api_gateway(gateway, listener.settings), listener))
     {
         for domain in &builder.agent.domains {
             hosts.insert(format!("*.api-gateway.{domain}"));
             hosts.insert(format!("*.api-gateway.{}.{domain}", builder.datacenter()));
         }
-        let named = listener.routes.iter().flat_map(|(_, hostnames)| hostnames);
+        let named = listener.routes.iter().flat_map(|bound| &bound.hostnames);
         hosts.extend(named.filter(|name| builder.can_certify(name)).cloned());
     }
     hosts.into_iter().collect()
 }
 
 /// Whether a listener has TLS and no certificate of its own, and therefore presents the one from the mesh's CA.
-fn shows_leaf(settings: &Tls, listener: &Listener<'_>) -> bool {
+fn shows_leaf(settings: &Tls<'_>, listener: &Listener<'_>) -> bool {
     settings.enabled
-        && listener.certificates.as_ref().is_some_and(Vec::is_empty)
-        && settings.sds.cert_resource.is_none()
+        && listener.certificates.as_ref().is_ok_and(Vec::is_empty)
+        && settings.sds_certificate.is_none()
 }
 
 /// Adds the secret of a certificate's entry, and returns its name.
-fn add_secret(builder: &mut Builder<'_>, kind: &'static str, name: &str) -> String {
-    let entry = Certificate::from_json(builder.view.stored(kind, name));
+fn add_secret(builder: &mut Builder<'_>, kind: EntryKind, name: &str) -> String {
     let secret = format!("{kind}~{}", name.to_lowercase());
-    let source = if kind == FILE_CERTIFICATE {
-        "filename"
-    } else {
-        "inline_string"
+    let own = match builder
+        .view
+        .stored(kind, name)
+        .and_then(ConfigEntry::fields)
+    {
+        Some(Entry::InlineCertificate(pem)) => {
+            tls::certificate(&secret, "inline_string", &pem.certificate, &pem.private_key)
+        }
+        Some(Entry::FileSystemCertificate(paths)) => {
+            tls::certificate(&secret, "filename", &paths.certificate, &paths.private_key)
+        }
+        // A listener has only certificates that exist.
+        _ => return secret,
     };
-    let own = tls::certificate(&secret, source, &entry.certificate, &entry.private_key);
     // Use the gateway's leaf certificate as a fallback. Envoy keeps a rejected secret, which breaks every listener that uses it
     // until a valid secret replaces it.
     let leaf = Need::Leaf {

@@ -5,13 +5,15 @@ use serde_json::{Value, json};
 
 use super::Chains;
 use crate::fields::Fields as _;
-use crate::model::{Route, RouteStep, Rule};
 use crate::parts::route;
+use crate::values::non_empty;
+use agent_state::entries::chain::RouteEdge;
+use agent_state::entries::model::{Route, Rule};
 
 /// If a rule has a single service, returns the routes of that service's router, except for the final catch-all route.
-pub(super) fn routes<'a>(rule: &Rule, chains: &Chains<'a>) -> impl Iterator<Item = &'a RouteStep> {
+pub(super) fn routes<'a>(rule: &Rule, chains: &Chains<'a>) -> impl Iterator<Item = &'a RouteEdge> {
     let mut routes = Vec::new();
-    if let [only] = rule.services.as_slice()
+    if let [only] = &*rule.services
         && let Some(chain) = chains.get(&*only.name)
     {
         routes.extend(route::valid_routes(chain));
@@ -28,7 +30,7 @@ pub(super) fn apply(target: &mut Value, of_rule: Value, route: &Route) {
     let is_regex = |matcher: &Value| matcher.get("safe_regex").is_some();
     if action.get("prefix_rewrite").is_none()
         && action.get("regex_rewrite").is_none()
-        && let Some(text) = &route.destination.prefix_rewrite
+        && let Some(text) = non_empty(&route.destination.prefix_rewrite)
     {
         action["regex_rewrite"] = route::regex_rewrite(&format!("^{}", pattern(&of_router)), text);
     }
@@ -62,7 +64,11 @@ pub(super) fn apply(target: &mut Value, of_rule: Value, route: &Route) {
         }
     }
     target["match"] = own;
-    route::change_headers(target, &route.destination.headers);
+    route::change_headers(
+        target,
+        &route.destination.request_headers,
+        &route.destination.response_headers,
+    );
 }
 
 /// Converts the path or prefix of a matcher to a regular expression without an end anchor.

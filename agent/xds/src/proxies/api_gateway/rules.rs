@@ -7,36 +7,39 @@ use serde_json::{Value, json};
 use super::{Chains, router};
 use crate::facts::View;
 use crate::fields::{Fields as _, extend};
-use crate::model::{
-    Chain, Comparison, Condition, Filtering, GatewayRoute, Node, RouteStep, RoutedService, Rule,
-};
+use crate::parts::chain::ChainExt as _;
 use crate::parts::route::{self, SPLITS_TOTAL};
+use crate::values::{non_empty, or_zero};
+use agent_state::entries::binding::{Route, RouteFields};
+use agent_state::entries::chain::{Chain, Node, RouteEdge};
+use agent_state::entries::model::{
+    Filters, HeaderComparison, HttpService, ResponseFilters, Rule, RuleMatch,
+};
 
 /// The sum of the weights of a rule's clusters, apart from rounding.
 const WEIGHTS_TOTAL: f64 = 1e6;
 
 /// The Envoy routes of a virtual host, built from its `http-route` entries, which are given oldest first.
-pub(super) fn routes(
-    view: &View<'_>,
-    entries: &[&GatewayRoute],
-    chains: &Chains<'_>,
-) -> Vec<Value> {
+pub(super) fn routes(view: &View<'_>, entries: &[Route<'_>], chains: &Chains<'_>) -> Vec<Value> {
     let mut routes = Vec::new();
-    let all_requests = [Condition::default()];
+    let all_requests = [RuleMatch::default()];
     for entry in entries {
-        for rule in &entry.rules {
-            let conditions = match rule.matches.as_slice() {
+        let RouteFields::Http(fields) = entry.fields else {
+            continue;
+        };
+        for rule in &fields.rules {
+            let conditions = match &*rule.matches {
                 [] => &all_requests,
                 conditions => conditions,
             };
-            let of_services = rule.services.iter().map(|service| &service.filtering);
+            let of_services = rule.services.iter().map(|service| &service.filters);
             let denies = of_services
-                .chain([&rule.filtering])
-                .any(|filtering| filtering.filters.jwt.is_required());
+                .chain([&rule.filters])
+                .any(|filters| filters.jwt.is_required());
             if denies {
                 view.warn(format!(
                     "JWT providers are not supported, so rules of the http-route {:?} that need a JWT deny all requests: remove JWT from their Filters",
-                    entry.name
+                    entry.name()
                 ));
             }
 
@@ -69,7 +72,7 @@ pub(super) fn routes(
 /// The route that denies all requests.
 pub(super) fn deny_all() -> Value {
     let mut route = respond(403);
-    route["match"] = matcher(&Condition::default());
+    route["match"] = matcher(&RuleMatch::default());
     route
 }
 
@@ -84,7 +87,7 @@ fn respond(status: u32) -> Value {
 
 /// The precedence of a match according to the Gateway API; the greatest value wins. The specification leaves the rank of regular
 /// expressions undefined.
-fn precedence(condition: &Condition) -> (u8, usize, bool, usize, usize) {
+fn precedence(condition: &RuleMatch) -> (u8, usize, bool, usize, usize) {
     let (rank, length) = match condition.path.r#match.as_str() {
         "exact" => (2, 0),
         "regex" => (1, 0),
@@ -92,61 +95,67 @@ fn precedence(condition: &Condition) -> (u8, usize, bool, usize, usize) {
     };
     let headers = condition.headers.len();
     let query = condition.query.len();
-    (rank, length, condition.method.is_some(), headers, query)
+    (rank, length, !condition.method.is_empty(), headers, query)
 }
 
-fn prefix(condition: &Condition) -> &str {
+fn prefix(condition: &RuleMatch) -> &str {
     match condition.path.r#match.as_str() {
         "prefix" => &condition.path.value,
         _ => "/",
     }
 }
 
-fn matcher(condition: &Condition) -> Value {
+fn matcher(condition: &RuleMatch) -> Value {
     let path = &condition.path;
     let mut matcher = match path.r#match.as_str() {
         "exact" => json!({"path": path.value}),
         "regex" => json!({"safe_regex": route::regex(&path.value)}),
         _ => json!({"prefix": prefix(condition)}),
     };
-    let method = condition.method.as_deref().map(str::to_uppercase);
+    let method = non_empty(&condition.method);
     let method = method.map(|verb| json!({"name": ":method", "string_match": {"exact": verb}}));
     matcher["headers"] = condition
         .headers
         .iter()
-        .map(comparison)
+        .map(header_matcher)
         .chain(method)
         .collect();
-    matcher["query_parameters"] = condition.query.iter().map(comparison).collect();
+    matcher["query_parameters"] = condition
+        .query
+        .iter()
+        .map(|parameter| comparison(&parameter.name, &parameter.r#match, &parameter.value))
+        .collect();
+    matcher
+}
+
+fn header_matcher(header: &HeaderComparison) -> Value {
+    let mut matcher = comparison(&header.name, &header.r#match, &header.value);
+    if header.invert {
+        matcher["invert_match"] = true.into();
+    }
     matcher
 }
 
 /// The matcher of a header or a query parameter.
-fn comparison(comparison: &Comparison) -> Value {
-    let Comparison { name, value, .. } = comparison;
-    let mut matcher = match comparison.r#match.as_str() {
+fn comparison(name: &str, how: &str, value: &str) -> Value {
+    match how {
         "present" => json!({"name": name, "present_match": true}),
         "regex" => json!({"name": name, "string_match": {"safe_regex": route::regex(value)}}),
         how => json!({"name": name, "string_match": {how: value}}),
-    };
-    if comparison.invert {
-        matcher["invert_match"] = true.into();
     }
-    matcher
 }
 
 /// Builds the route to the services of a rule. Returns `None` if the rule has no services, or if a service's chain cannot be
 /// read. `step` is a route from the router of the rule's only service.
 fn forward(
     rule: &Rule,
-    condition: &Condition,
+    condition: &RuleMatch,
     chains: &Chains<'_>,
-    step: Option<&RouteStep>,
+    step: Option<&RouteEdge>,
 ) -> Option<Value> {
-    let services = Some(rule.services.as_slice()).filter(|all| !all.is_empty())?;
-    // Older versions stored 0 for a missing weight.
-    let least = u32::from(services.iter().all(|service| service.weight == 0));
-    let weight = |service: &RoutedService| f64::from(service.weight.max(least));
+    let services = Some(&*rule.services).filter(|all| !all.is_empty())?;
+    // The defaults of the entry ensure that some service has a weight above 0.
+    let weight = |service: &HttpService| f64::from(service.weight.map_or(0, or_zero));
     let total: f64 = services.iter().map(weight).sum();
 
     let mut action = json!({});
@@ -165,8 +174,8 @@ fn forward(
             let share = split * weight(service) / total;
             cluster["weight"] = ((share * WEIGHTS_TOTAL).ceil() as u32).into();
             // Set the rule's header filters on each cluster, not on the route, where they would override the service's filters.
-            change_headers(&mut cluster, &rule.filtering);
-            change_headers(&mut cluster, &service.filtering);
+            change_headers(&mut cluster, &rule.filters, &rule.response_filters);
+            change_headers(&mut cluster, &service.filters, &service.response_filters);
             clusters.push(cluster);
         }
     }
@@ -174,24 +183,23 @@ fn forward(
     action["weighted_clusters"] = json!({"clusters": clusters});
 
     if let Some(destination) = step.map(|step| &step.definition.destination) {
-        route::set_timeouts(&mut action, &destination.timeouts);
-        route::set_retries(&mut action, &destination.retries);
+        route::set_destination_options(&mut action, destination);
     }
 
     // Envoy supports these filters only per route, not per cluster.
-    let all = &rule.filtering.filters;
+    let all = &rule.filters;
     let own = match services {
-        [only] => &only.filtering.filters,
+        [only] => &only.filters,
         _ => all,
     };
-    if let Some(retries) = own.retry_filter.as_ref().or(all.retry_filter.as_ref()) {
+    if let Some(retries) = own.retry_filter.get().or(all.retry_filter.get()) {
         route::set_retries(&mut action, retries);
     }
-    if let Some(timeouts) = own.timeout_filter.as_ref().or(all.timeout_filter.as_ref()) {
-        route::set_timeouts(&mut action, timeouts);
+    if let Some(timeouts) = own.timeout_filter.get().or(all.timeout_filter.get()) {
+        route::set_timeouts(&mut action, timeouts.request_timeout, timeouts.idle_timeout);
     }
-    let url = own.url_rewrite.as_ref().or(all.url_rewrite.as_ref());
-    if let Some(path) = url.and_then(|url| url.path.as_ref()) {
+    let url = own.url_rewrite.get().or(all.url_rewrite.get());
+    if let Some(path) = url.and_then(|url| non_empty(&url.path)) {
         extend(&mut action, rewrite(condition, path));
     }
     Some(json!({"route": action}))
@@ -204,7 +212,7 @@ fn behind_router(chain: &Chain) -> &Node {
 }
 
 /// Builds the rewrite that replaces the matched part of the path with `path`.
-fn rewrite(condition: &Condition, path: &str) -> Value {
+fn rewrite(condition: &RuleMatch, path: &str) -> Value {
     if matches!(condition.path.r#match.as_str(), "exact" | "regex") {
         return json!({"prefix_rewrite": path});
     }
@@ -225,11 +233,13 @@ fn rewrite(condition: &Condition, path: &str) -> Value {
 }
 
 /// Applies the header filters of a rule or a service.
-fn change_headers(target: &mut Value, of: &Filtering) {
-    for changes in &of.filters.headers {
-        route::add_header_changes(target, "request", changes);
-    }
-    for changes in &of.response_filters.headers {
-        route::add_header_changes(target, "response", changes);
+fn change_headers(target: &mut Value, request: &Filters, response: &ResponseFilters) {
+    for (of, filters) in [
+        ("request", &request.headers),
+        ("response", &response.headers),
+    ] {
+        for filter in filters {
+            route::add_header_changes(target, of, &filter.add, &filter.set, &filter.remove);
+        }
     }
 }
