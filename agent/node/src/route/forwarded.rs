@@ -13,14 +13,13 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::CALL_TIMEOUT;
 use super::cache::{self, Cache};
 use super::stale::LastFound;
+use super::{CALL_TIMEOUT, old_servers};
 use crate::bounded_cache::MemoryLimit;
 use crate::{Caller, Consistency, Error, Found, ReadOptions, Reply, Route, Router};
 use agent_rpc::Request;
-use agent_state::entries::Kind;
-use agent_state::{GraphQuery, NodeInfo, Query};
+use agent_state::Query;
 
 /// A shared blocking query may end early or late by up to its wait time divided by this number. Consul's jitter is similar.
 const TOLERANCE_FRACTION: u32 = 16;
@@ -112,40 +111,14 @@ impl Route<'_> {
         query: &Query,
         options: &ReadOptions,
     ) -> Result<Arc<Reply>, Error> {
-        let reply = match self.send_read(query, options).await {
-            Err(refusal @ Error::Refused(_)) => {
-                Box::pin(self.read_from_old_servers(query, options, refusal)).await
+        let broader = match self.send_read(query, options).await {
+            Err(Error::Refused(_)) if let Some(broader) = old_servers::broader_query(query) => {
+                broader
             }
-            reply => reply,
+            result => return result.map(Arc::new),
         };
-        reply.map(Arc::new)
-    }
-
-    /// Answers a query that servers of 0.7.0 do not know from a broader one. Returns `refusal` for any other query.
-    async fn read_from_old_servers(
-        &self,
-        query: &Query,
-        options: &ReadOptions,
-        refusal: Error,
-    ) -> Result<Reply, Error> {
-        match query {
-            Query::CatalogSummary(summary) => {
-                let reply = self
-                    .send_read(&Query::NodeInfos { node: None }, options)
-                    .await?;
-                Ok(reply
-                    .typed::<Vec<NodeInfo>>()?
-                    .map(|nodes| summary.of(&nodes)))
-            }
-            Query::ListedPreparedQuery { .. } => {
-                self.send_read(&Query::PreparedQueries, options).await
-            }
-            Query::Graph(GraphQuery::Intention { .. }) => {
-                let kind = Kind::ServiceIntentions.into();
-                self.send_read(&Query::Entries { kind }, options).await
-            }
-            _ => Err(refusal),
-        }
+        let reply = Box::pin(self.send_read(&broader, options)).await?;
+        old_servers::narrowed(query, reply).map(Arc::new)
     }
 
     async fn send_read(&self, query: &Query, options: &ReadOptions) -> Result<Reply, Error> {

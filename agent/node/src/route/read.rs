@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::{Either, FutureExt as _, ready};
 use tokio::time::Instant;
 
-use super::{CALL_TIMEOUT, CacheControl, read_index};
+use super::{CALL_TIMEOUT, CacheControl, old_servers, read_index};
 use crate::limits::Operation;
 use crate::{Consistency, Error, Found, ReadOptions, Reply, Route};
 use agent_gossip::Member;
@@ -168,8 +168,14 @@ impl<'a> Route<'a> {
         options: &ReadOptions,
         until: Instant,
     ) -> Result<Found, Error> {
-        let reply = self.forward_read(query, options, until).await?;
-        Ok(Arc::new(reply).into())
+        let broader = match self.forward_read(query, options, until).await {
+            Err(Error::Refused(_)) if let Some(broader) = old_servers::broader_query(query) => {
+                broader
+            }
+            result => return Ok(Arc::new(result?).into()),
+        };
+        let reply = Box::pin(self.forward_read(&broader, options, until)).await?;
+        Ok(Arc::new(old_servers::narrowed(query, reply)?).into())
     }
 
     /// Forwards a read to another server, which waits for a change until `until`.
