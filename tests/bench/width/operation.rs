@@ -224,6 +224,16 @@ impl<'a> Step<'a> {
     pub(super) fn is_read(self) -> bool {
         matches!(self, Self::Http { method: "GET", .. } | Self::Dns { .. })
     }
+
+    /// Whether it changes the services or checks of the agent that gets it.
+    pub(super) fn is_local_write(self) -> bool {
+        let is_local = |path: &str| {
+            ["check/", "service/", "maintenance"]
+                .iter()
+                .any(|of| path.starts_with(&format!("/v1/agent/{of}")))
+        };
+        matches!(self, Self::Http { method: "PUT", path, .. } if is_local(path))
+    }
 }
 
 fn first_word(text: &str) -> (&str, &str) {

@@ -6,12 +6,12 @@ use crate::table::{Row, Who, markdown, number, row};
 
 /// The goal for our CPU time at the large size, as a share of Consul's.
 const RATIO_MAX: f64 = 0.5;
-/// Likewise for the median operation.
+/// The goal for the median of all ratios.
 const MEDIAN_RATIO_MAX: f64 = 0.2;
 
 /// The goal for the cost of a lookup at the large size, as a multiple of its cost at the usual size.
 const LOOKUP_GROWTH_MAX: f64 = 2.0;
-/// Likewise for a job.
+/// The goal for the cost of a job at the large size, as a multiple of its cost at the usual size.
 const JOB_GROWTH_MAX: f64 = 12.0;
 
 /// The number of operations that the manual names.

@@ -24,10 +24,10 @@ const SAMPLES: usize = 3;
 /// No further sample is taken after the samples of a series have used this much CPU time.
 const SERIES_CPU_MAX: Duration = Duration::from_millis(200);
 
-/// Likewise for Consul at the usual size, on which no goal depends.
+/// The limit of CPU time for Consul at the usual size, on which no goal depends.
 const MINOR_SERIES_CPU_MAX: Duration = Duration::from_millis(3);
 
-/// Likewise for the elapsed time, which limits operations that mostly wait.
+/// No further sample is taken after this much elapsed time, which limits operations that mostly wait.
 const SERIES_TIME_MAX: Duration = Duration::from_millis(600);
 
 /// A sample repeats the operation until it has used about this much CPU time, or has taken [`SAMPLE_TIME`].
@@ -40,8 +40,11 @@ const RUNS_WITH_OBJECTS_MAX: usize = 10;
 /// The time without activity after which the agents have finished a read.
 const QUIET_AFTER_READ: Duration = Duration::from_millis(1);
 
-/// Likewise for a write. It is longer than a sync of the disk, which further work may follow.
+/// The time without activity that ends a write. It is longer than a sync of the disk, which further work may follow.
 const QUIET_AFTER_WRITE: Duration = Duration::from_millis(4);
+
+/// The time without activity that ends a write to the agent's own services and checks. Our agent stores some of them 50 ms later.
+const QUIET_AFTER_LOCAL_WRITE: Duration = Duration::from_millis(60);
 
 /// The connections of a parallel fill.
 const WRITERS: usize = 8;
@@ -266,6 +269,8 @@ impl<'a> Series<'a> {
 fn quiet_period(steps: &[Step]) -> Duration {
     if steps.iter().all(|step| step.is_read()) {
         QUIET_AFTER_READ
+    } else if steps.iter().any(|step| step.is_local_write()) {
+        QUIET_AFTER_LOCAL_WRITE
     } else {
         QUIET_AFTER_WRITE
     }

@@ -10,9 +10,9 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 
 /// The number of services at the usual size, as in `rows/fill.txt`.
 const SERVICES: usize = 100;
-/// Likewise for nodes.
+/// The number of nodes at the usual size.
 const NODES: usize = 60;
-/// Likewise for tokens.
+/// The number of tokens at the usual size.
 const TOKENS: usize = 400;
 
 pub(super) type Variables = BTreeMap<&'static str, String>;
