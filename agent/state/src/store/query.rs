@@ -571,6 +571,9 @@ impl Tables {
             Query::AddressOwners { .. } => {
                 Indexes::same(catalog.index.nodes.max(catalog.index.services))
             }
+            Query::ChecksWithMeta {
+                service: Some(_), ..
+            } => Indexes::same(catalog.index.any()),
             Query::ChecksWithMeta { .. } => {
                 Indexes::same(catalog.index.checks.max(catalog.index.nodes))
             }

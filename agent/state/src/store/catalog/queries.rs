@@ -146,9 +146,14 @@ impl Catalog {
         state: &str,
         meta: &BTreeMap<String, String>,
     ) -> Vec<Arc<Check>> {
-        let wanted = |check: &&Arc<Check>| {
-            (state == "any" || check.status.as_str() == state)
-                && service.is_none_or(|name| is_same_name(&check.service_name, name))
+        let is_wanted = |row: &NodeRow, check: &Check| {
+            // Ask the instance, because a check keeps the former name of a renamed one.
+            let is_of = |name| {
+                row.services
+                    .get(&*check.service_id)
+                    .is_some_and(|own| is_same_name(&own.service, name))
+            };
+            (state == "any" || check.status.as_str() == state) && service.is_none_or(is_of)
         };
         let mut rows: Vec<&NodeRow> = match (service, CheckStatus::parse(state)) {
             (Some(service), _) => self.instance_rows(service).map(|(row, _)| row).collect(),
@@ -163,8 +168,14 @@ impl Catalog {
         rows.dedup_by(|a, b| std::ptr::eq(*a, *b));
         rows.retain(|row| has_meta(row, meta));
 
-        let checks = rows.into_iter().flat_map(|row| row.checks.values());
-        checks.filter(wanted).cloned().collect()
+        rows.into_iter()
+            .flat_map(|row| {
+                row.checks
+                    .values()
+                    .filter(move |check| is_wanted(row, check))
+            })
+            .cloned()
+            .collect()
     }
 
     /// Instances of a service that carry all these tags.
