@@ -8,6 +8,8 @@ mod upstreams;
 #[cfg(test)]
 mod tests;
 
+use std::collections::HashMap;
+
 use serde_json::{Map, Value, json};
 
 use crate::EntryLookup;
@@ -172,9 +174,14 @@ fn settings(merged: &mut Fields, global: &ProxyDefaults, own: &ServiceDefaults) 
 
     let config = config_of(merged);
     let registered = config.as_object().into_iter().flatten();
+    let mut spellings: HashMap<String, Vec<&str>> = HashMap::new();
     for (key, _) in registered.filter(|(_, value)| !is_empty(value)) {
-        defaults.retain(|other, _| !is_other_spelling(other, key));
+        spellings.entry(normalize_key(key)).or_default().push(key);
     }
+    defaults.retain(|key, _| {
+        let mut registered = spellings.get(&normalize_key(key)).into_iter().flatten();
+        registered.all(|spelling| spelling == key)
+    });
     add_missing(config, &Value::Object(defaults));
 }
 

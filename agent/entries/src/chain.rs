@@ -18,8 +18,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::EntryLookup;
-use compiler::Compiler;
+use crate::{EntryLookup, EntrySet};
+use compiler::{Compiler, protocol_of};
 
 pub use error::Error;
 pub use graph::{
@@ -30,6 +30,18 @@ pub use graph::{
 const DEPTH_MAX: usize = 64;
 /// Maximum number of splits of a splitter after nested ones are merged into it.
 const SPLITS_MAX: usize = 1024;
+/// Maximum number of failover targets of a new chain. Each subset has its own, so small entries could define millions.
+const FAILOVERS_MAX: usize = 10_000;
+
+/// The trust domain of a chain whose server names are not used.
+const ANY_TRUST_DOMAIN: &str = "consul";
+
+/// What gateways and intentions need to know of a chain.
+pub(crate) struct Outline {
+    pub(crate) protocol: String,
+    /// Whether the chain has neither router nor splitter.
+    pub(crate) starts_with_resolver: bool,
+}
 
 /// A request to compile a discovery chain. Servers forward it to each other over RPC.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -64,12 +76,42 @@ pub fn compile(
 /// # Errors
 /// As [`compile`].
 pub fn of_service(service: &str, found: &dyn EntryLookup) -> Result<Chain, Error> {
-    let request = ChainRequest {
+    compile(&any_request(service), ANY_TRUST_DOMAIN, found)
+}
+
+/// Compiles a chain, and keeps only its outline.
+pub(crate) fn outline(service: &str, entries: &EntrySet) -> Result<Outline, Error> {
+    // Most services of a large gateway have no routing, and each write for one of them checks all.
+    if !entries.has_chain(service) {
+        return Ok(Outline {
+            protocol: protocol_of(service, entries).into_owned(),
+            starts_with_resolver: true,
+        });
+    }
+    let chain = of_service(service, entries)?;
+    Ok(Outline {
+        starts_with_resolver: chain.starts_with_resolver(),
+        protocol: chain.protocol,
+    })
+}
+
+/// Checks only the limit on failover targets. Other chains are compiled without it, because 0.7.0 has none.
+pub(crate) fn check_size(service: &str, entries: &EntrySet) -> Result<(), Error> {
+    let request = any_request(service);
+    let mut compiler = Compiler::new(&request, ANY_TRUST_DOMAIN, entries);
+    compiler.failovers_left = FAILOVERS_MAX;
+    match compiler.compile() {
+        Err(error @ Error::TooManyFailovers { .. }) => Err(error),
+        _ => Ok(()),
+    }
+}
+
+fn any_request(service: &str) -> ChainRequest {
+    ChainRequest {
         service: service.to_owned(),
         datacenter: "dc1".to_owned(),
         ..ChainRequest::default()
-    };
-    compile(&request, "consul", found)
+    }
 }
 
 /// Whether the protocol has HTTP requests, which can be routed.

@@ -8,7 +8,7 @@ mod error;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::chain::{self, Chain, is_http};
+use crate::chain::{self, Outline, is_http};
 use crate::intentions::ANY;
 use crate::model::{IngressGateway, Mesh, ServiceIntentions, ServiceResolver};
 use crate::{ConfigEntry, Entry, EntryLookup, EntrySet, Kind, Relation, exports};
@@ -45,21 +45,29 @@ pub fn check(change: ProposedChange<'_>) -> Result<(), Error> {
     AffectedEntries::of(change).check(after)
 }
 
-/// As [`check`], and also checks services with intentions whose chains reach the changed service indirectly.
+/// As [`check`], and also checks the chains that reach the changed service indirectly: their size, and their protocol if they have
+/// intentions.
 ///
 /// # Errors
 /// As [`check`].
 pub fn check_proposal(change: ProposedChange<'_>) -> Result<(), Error> {
+    let sources = if change.is_for_service() {
+        change.after.sources_of(change.name)
+    } else {
+        BTreeSet::new()
+    };
+    // The size comes first, because the other checks compile chains of any size.
+    for source in &sources {
+        check_size(source, change)?;
+    }
+
     check(change)?;
     if change.kind == Kind::ServiceIntentions {
         let chain = change.entry().map(AffectedEntries::by_intentions);
         return chain.map_or(Ok(()), |chain| chain.check(change.after));
     }
-    if !change.is_for_service() {
-        return Ok(());
-    }
 
-    for source in change.after.sources_of(change.name) {
+    for source in sources {
         let Some(intentions) = change.after.find(Kind::ServiceIntentions, &source) else {
             continue;
         };
@@ -169,7 +177,7 @@ impl<'a> AffectedEntries<'a> {
     fn check(&self, entries: &EntrySet) -> Result<(), Error> {
         let mut chains = BTreeMap::new();
         for service in &self.chains {
-            let chain = chain::of_service(service, entries)?;
+            let chain = chain::outline(service, entries)?;
             // Test the resolver first, because that is cheaper than searching the list of exports.
             if let Err(why) = check_exportable(service, entries)
                 && exports::is_exported(service, entries)
@@ -199,7 +207,7 @@ impl<'a> AffectedEntries<'a> {
         &self,
         name: &str,
         gateway: &IngressGateway,
-        chains: &BTreeMap<&str, Chain>,
+        chains: &BTreeMap<&str, Outline>,
     ) -> Result<(), Error> {
         for listener in &gateway.listeners {
             for service in &listener.services {
@@ -208,7 +216,7 @@ impl<'a> AffectedEntries<'a> {
                 };
                 // A TCP listener can carry any protocol, as long as the chain has no routing.
                 let is_passed_on =
-                    !self.is_strict && listener.protocol == "tcp" && chain.starts_with_resolver();
+                    !self.is_strict && listener.protocol == "tcp" && chain.starts_with_resolver;
                 if chain.protocol == listener.protocol || is_passed_on {
                     continue;
                 }
@@ -234,6 +242,14 @@ impl<'a> AffectedEntries<'a> {
             }
         }
         Ok(())
+    }
+}
+
+/// Refuses a change that makes a chain too large. A chain that an older release let grow can still be changed.
+fn check_size(service: &str, change: ProposedChange<'_>) -> Result<(), Error> {
+    match chain::check_size(service, change.after) {
+        Err(why) if chain::check_size(service, change.before).is_ok() => Err(why.into()),
+        _ => Ok(()),
     }
 }
 

@@ -215,7 +215,7 @@ fn matches_ingress(
 ) -> bool {
     service.in_mesh
         && service.name != SERVERS
-        && chain::of_service(&service.name, entries)
+        && chain::outline(&service.name, entries)
             .is_ok_and(|chain| chain.protocol == listener.protocol)
 }
 

@@ -68,9 +68,9 @@ impl References for Stored<'_> {
 
     fn protocol(&self, service: &str) -> Result<Option<String>, chain::Error> {
         let mut protocols = self.protocols.borrow_mut();
-        let protocol = protocols.entry(service.to_owned()).or_insert_with(|| {
-            chain::of_service(service, self.entries).map(|chain| chain.protocol)
-        });
+        let protocol = protocols
+            .entry(service.to_owned())
+            .or_insert_with(|| chain::outline(service, self.entries).map(|chain| chain.protocol));
         protocol.clone().map(Some)
     }
 }

@@ -1,5 +1,6 @@
 //! Assembles the routers and splitters of a chain.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use super::overrides::Overrides;
@@ -28,6 +29,8 @@ pub(super) struct Compiler<'a> {
     pub(super) targets: BTreeMap<String, Target>,
     /// The first spelling of each target ID that has been met.
     pub(super) spellings: BTreeMap<String, TargetRef<'a>>,
+    /// How many more failover targets the chain may have.
+    pub(super) failovers_left: usize,
     /// Whether there are routers or splitters.
     has_routing: bool,
     protocol: String,
@@ -36,6 +39,16 @@ pub(super) struct Compiler<'a> {
 /// `given`, unless it is empty.
 pub(super) fn or<'a>(given: &'a str, otherwise: &'a str) -> &'a str {
     if given.is_empty() { otherwise } else { given }
+}
+
+/// The protocol of one service, in lower case.
+pub(super) fn protocol_of<'a>(service: &str, found: &'a dyn EntryLookup) -> Cow<'a, str> {
+    // With `service-defaults`, the global protocol does not apply even if they set none.
+    let protocol = match found.get::<ServiceDefaults>(service) {
+        Some(defaults) => &defaults.protocol,
+        None => found.only().map_or("", ProxyDefaults::protocol),
+    };
+    fold(or(protocol, TCP))
 }
 
 impl<'a> Compiler<'a> {
@@ -53,6 +66,7 @@ impl<'a> Compiler<'a> {
             nodes: BTreeMap::new(),
             targets: BTreeMap::new(),
             spellings: BTreeMap::new(),
+            failovers_left: usize::MAX,
             has_routing: false,
             protocol: String::new(),
         }
@@ -101,11 +115,7 @@ impl<'a> Compiler<'a> {
     }
 
     pub(super) fn record_protocol(&mut self, service: &str) -> Result<(), Error> {
-        // With `service-defaults`, the global protocol does not apply even if they set none.
-        let defaults = self.found.get::<ServiceDefaults>(service);
-        let protocol =
-            defaults.map_or_else(|| self.global.protocol(), |defaults| &defaults.protocol);
-        let protocol = fold(or(protocol, TCP));
+        let protocol = protocol_of(service, self.found);
         if self.protocol.is_empty() {
             self.protocol = protocol.into_owned();
         } else if self.protocol != protocol {

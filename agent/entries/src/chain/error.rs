@@ -1,6 +1,6 @@
 //! The errors of the discovery chain compiler. Their texts are part of replicated outcomes, and must not change.
 
-use super::{DEPTH_MAX, SPLITS_MAX};
+use super::{DEPTH_MAX, FAILOVERS_MAX, SPLITS_MAX};
 
 /// Why a discovery chain does not compile.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -25,6 +25,10 @@ pub enum Error {
         "discovery chain {chain:?} has a splitter with more than {SPLITS_MAX} splits, including nested ones"
     )]
     TooManySplits { chain: String },
+    #[error(
+        "discovery chain {chain:?} has more than {FAILOVERS_MAX} failover targets, counted for each subset that is used: shorten the Failover of the service-resolver {service:?}"
+    )]
+    TooManyFailovers { chain: String, service: String },
     #[error("detected circular reference: [{}]", .nodes.join(" -> "))]
     CircularReference { nodes: Vec<String> },
     #[error("detected circular resolver redirect: [{}]", .targets.join(" -> "))]

@@ -250,8 +250,17 @@ impl<'a> Compiler<'a> {
         to: TargetRef<'a>,
         failover: &'a Failover,
     ) -> Result<Block<FailoverTargets>, Error> {
+        let others = alternatives(failover);
+        self.failovers_left = self
+            .failovers_left
+            .checked_sub(others.len())
+            .ok_or_else(|| Error::TooManyFailovers {
+                chain: self.request.service.clone(),
+                service: to.service.to_owned(),
+            })?;
+
         let mut targets = Vec::new();
-        for other in alternatives(failover) {
+        for other in others {
             let (other_id, other) = self.identify(to.rewritten(other));
             // A target is not its own failover.
             if other_id != id {

@@ -264,3 +264,31 @@ fn exported_services_cannot_lead_to_another_datacenter() {
     );
     assert_eq!(refused(&[exports], failover), wrong);
 }
+
+#[test]
+fn chain_with_too_many_failover_targets_is_refused_only_when_it_is_proposed() {
+    let subsets = || (0..100).map(|number| format!("v{number}"));
+    let resolver = |datacenters: usize| {
+        let datacenters = Value::from_iter((0..datacenters).map(|number| format!("far{number}")));
+        let subsets = Value::from_iter(subsets().map(|name| (name, json!({}))));
+        json!({"Kind": "service-resolver", "Name": "db", "Subsets": subsets, "Failover": {"*": {"Datacenters": datacenters}}})
+    };
+    let routes =
+        subsets().map(|name| json!({"Destination": {"Service": "db", "ServiceSubset": name}}));
+    let router =
+        json!({"Kind": "service-router", "Name": "web", "Routes": Value::from_iter(routes)});
+
+    let others = [global("http"), router.clone()];
+    assert_eq!(proposed(&others, resolver(100)), Ok(()));
+    let error = proposed(&others, resolver(101)).unwrap_err().to_string();
+    assert!(
+        error.starts_with("discovery chain \"web\" has more than 10000 failover targets"),
+        "{error}"
+    );
+    assert_eq!(written(&others, resolver(101)), Ok(()));
+    // A chain that is too large already can shrink step by step.
+    assert_eq!(
+        proposed(&[global("http"), router, resolver(102)], resolver(101)),
+        Ok(())
+    );
+}

@@ -212,11 +212,8 @@ impl Admission<'_> {
         // A new leader may not have applied the entries that the change builds on.
         self.server.up_to_date(self.deadline).await?;
         let store = self.server.shared.load();
-        let is_slow = store.is_slow(&Command::CheckedEntry(change.clone()));
         let refusal = self.server.env.threads.pooled(async move {
-            if is_slow {
-                agent_env::move_to_pool().await;
-            }
+            agent_env::move_to_pool().await;
             store.refuse_entry(&change)
         });
         match refusal.await {

@@ -24,9 +24,6 @@ const ROW_BYTES: usize = 1024;
 /// For cost estimates, this many service names and tags count as one row.
 const NAMES_PER_ROW: usize = 4;
 
-/// This many bytes of config entries count as one row, for parsing them and compiling the chains that they name.
-const ENTRY_BYTES_PER_ROW: usize = 16;
-
 impl Store {
     /// Whether a query visits more than [`SMALL_ROWS_MAX`] rows.
     pub fn is_large(&self, query: &Query) -> bool {
@@ -65,9 +62,8 @@ impl Store {
             Command::ReapTombstones { .. } => tables.kv.tombstones(),
             Command::SessionDestroy { id } => tables.kv.held_by(id),
             Command::Deregister(Deregister::Node { node }) => tables.catalog.rows_on(node),
-            Command::CheckedEntry(step) => {
-                tables.entries.bytes_to_check(step) / ENTRY_BYTES_PER_ROW
-            }
+            // Its check compiles discovery chains, whose size does not follow from the size of their entries.
+            Command::CheckedEntry(_) => return true,
             Command::Virtual(VirtualIpCommand::Begin) => {
                 tables.catalog.mesh.len() + tables.entries.rows.count()
             }

@@ -10,7 +10,7 @@ use super::revisions::Replaced;
 use super::{Change, Indexes, virtual_ips};
 use crate::entries::binding::add_status;
 use crate::entries::consistency::{self, ProposedChange};
-use crate::entries::{ConfigEntry, EntrySet, Kind, Relation};
+use crate::entries::{ConfigEntry, EntrySet, Kind};
 use crate::name::fold;
 
 /// A command for config entries. Append only.
@@ -198,26 +198,6 @@ impl Entries {
             // a wildcard.
             change.changed_topics.service(name);
         }
-    }
-
-    /// The size of the entries that the check of a change starts from, in bytes.
-    pub(super) fn bytes_to_check(&self, step: &ConfigEntryCommand) -> usize {
-        let (kind, name) = step.key();
-        let size = |entry: &Arc<ConfigEntry>| entry.json.len();
-        let own = match step {
-            ConfigEntryCommand::Set { entry, .. } => entry.json.len(),
-            ConfigEntryCommand::Delete { .. } => self.rows.row(kind, name).map_or(0, size),
-        };
-        let others: usize = match kind.parse() {
-            Ok(Kind::ProxyDefaults | Kind::ExportedServices) => self.rows.iter().map(size).sum(),
-            _ => {
-                let gateways = self
-                    .rows
-                    .referring(Kind::IngressGateway, Relation::Service, name);
-                self.rows.leading_to(name).chain(gateways).map(size).sum()
-            }
-        };
-        own + others
     }
 
     /// Answers a query for the entries of a kind. An empty kind means all.

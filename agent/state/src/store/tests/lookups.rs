@@ -224,22 +224,43 @@ fn cost_of_key_lists_and_deletes_depends_on_the_prefix() {
 }
 
 #[test]
-fn config_entry_write_is_classified_as_slow_when_many_entries_exist() {
-    let mut store = Store::default();
-    let write = |name: u64| {
-        let entry = serde_json::json!({"Kind": "service-resolver", "Name": name.to_string()});
-        let entry = Box::new(crate::entries::read(entry).unwrap());
-        Command::CheckedEntry(crate::ConfigEntryCommand::Set { entry, cas: None })
+fn even_the_first_config_entry_write_is_classified_as_slow() {
+    let entry = serde_json::json!({"Kind": "service-defaults", "Name": "web"});
+    let entry = Box::new(crate::entries::read(entry).unwrap());
+    let write = Command::CheckedEntry(crate::ConfigEntryCommand::Set { entry, cas: None });
+    assert!(Store::default().is_slow(&write));
+}
+
+#[test]
+fn checks_by_node_metadata_follow_a_renamed_instance_under_a_new_index() {
+    let of = |service: &str| Query::ChecksWithMeta {
+        service: Some(service.to_owned()),
+        state: "any".to_owned(),
+        meta: BTreeMap::new(),
     };
-    assert!(!store.is_slow(&write(0)));
-    for index in 1..=130 {
-        store.apply(
-            index,
-            &Stamped {
-                unix_ms: 0,
-                command: write(index),
-            },
+    let check = Check {
+        check_id: "c".to_owned(),
+        service_id: "i0".to_owned(),
+        ..Check::default()
+    };
+    let mut f = Fixture::new();
+    f.register(
+        "a",
+        vec![instance(0, "old", &[], 1), instance(1, "old", &[], 1)],
+        vec![check],
+    );
+    let before = f.changed(&of("old"));
+
+    f.register("a", vec![instance(0, "new", &[], 1)], Vec::new());
+    for service in ["old", "new"] {
+        let plain = Query::ServiceChecks {
+            service: service.to_owned(),
+        };
+        assert_eq!(
+            f.store.query(&of(service)),
+            f.store.query(&plain),
+            "{service}"
         );
     }
-    assert!(store.is_slow(&write(0)));
+    assert!(f.changed(&of("old")) > before);
 }
