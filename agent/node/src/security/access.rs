@@ -337,7 +337,13 @@ impl Server {
     }
 
     /// Checks the caller's permissions for a command, and whether the command is valid.
-    pub(crate) fn authorize(&self, caller: &Caller, bytes: Bytes) -> Result<Authorized, Error> {
+    /// `decoded` saves decoding `bytes` again, and may be changed.
+    pub(crate) fn authorize(
+        &self,
+        caller: &Caller,
+        bytes: Bytes,
+        decoded: Option<&mut Stamped>,
+    ) -> Result<Authorized, Error> {
         // ACLs are disabled here, but the request comes from an agent that has them enabled. Refuse it. Otherwise any caller
         // could create a token that becomes valid when ACLs are enabled.
         if self.authorizer.is_none()
@@ -355,8 +361,11 @@ impl Server {
         };
         let store = self.shared.load();
         let permissions = self.timed_permissions(&store, caller)?;
-        let stamped = Stamped::decode_shared(&bytes);
-        let mut stamped = stamped.map_err(|error| Error::Refused(error.to_string()))?;
+        let stamped = match decoded {
+            Some(stamped) => stamped,
+            None => &mut Stamped::decode_shared(&bytes)
+                .map_err(|error| Error::Refused(error.to_string()))?,
+        };
         match permissions.authorize(&store, &mut stamped.command)? {
             Decision::Propose => {}
             Decision::ProposeChanged => return Ok(Authorized::Command(stamped.encode())),

@@ -23,6 +23,8 @@ struct Admission<'a> {
     deadline: Instant,
     /// The encoded command, which a step may rewrite.
     command: Bytes,
+    /// The command as the row locks have decoded it. Later steps reuse it, so that a config entry is parsed only once.
+    decoded: Option<Box<Stamped>>,
     follow_up: FollowUp,
 }
 
@@ -74,6 +76,7 @@ impl Server {
             id,
             deadline,
             command,
+            decoded: None,
             follow_up: FollowUp::None,
         };
         let admitted = match admission.run().await {
@@ -155,7 +158,7 @@ impl Admission<'_> {
     }
 
     /// Locks the rows on which the authorization of the command depends.
-    async fn lock_rows(&self) -> Result<Option<Box<Precondition>>, Error> {
+    async fn lock_rows(&mut self) -> Result<Option<Box<Precondition>>, Error> {
         let server = self.server;
         let Some(locks) = &server.leader.row_locks else {
             return Ok(None);
@@ -168,6 +171,7 @@ impl Admission<'_> {
         self.check_quorum()?;
         let stamped = Stamped::decode_shared(&self.command)
             .map_err(|error| Error::Refused(error.to_string()))?;
+        let stamped = self.decoded.insert(Box::new(stamped));
         let locked = locks.lock(&server.consensus, &server.shared, &stamped.command);
         Ok(timeout_at(self.deadline, locked)
             .await
@@ -176,14 +180,21 @@ impl Admission<'_> {
 
     /// Checks the caller's permissions. Only a leader that has applied every acknowledged entry denies a write.
     async fn authorize(&mut self) -> Result<(), Rejection> {
-        let mut authorized = self.server.authorize(self.caller, self.command.clone());
+        let decoded = self.decoded.as_deref_mut();
+        let mut authorized = self
+            .server
+            .authorize(self.caller, self.command.clone(), decoded);
         if matches!(
             authorized,
             Err(Error::Denied(_)) | Ok(Authorized::Refused(_))
         ) {
             // A new leader may not yet have applied the caller's token or permission.
             self.server.up_to_date(self.deadline).await?;
-            authorized = self.server.authorize(self.caller, self.command.clone());
+            // The first attempt may have changed the decoded command.
+            self.decoded = None;
+            authorized = self
+                .server
+                .authorize(self.caller, self.command.clone(), None);
         }
 
         (self.command, self.follow_up) = match authorized? {
@@ -204,8 +215,13 @@ impl Admission<'_> {
     }
 
     /// Rejects a change of a config entry that would break the discovery chain of another service.
-    async fn check_config_entry(&self) -> Result<(), Rejection> {
-        let Some(change) = Stamped::config_entry_change(&self.command) else {
+    async fn check_config_entry(&mut self) -> Result<(), Rejection> {
+        let change = match self.decoded.take().map(|stamped| stamped.command) {
+            Some(Command::CheckedEntry(change)) => Some(change),
+            Some(_) => None,
+            None => Stamped::config_entry_change(&self.command),
+        };
+        let Some(change) = change else {
             return Ok(());
         };
 
