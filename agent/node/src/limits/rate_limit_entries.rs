@@ -11,8 +11,8 @@ use agent_state::{ConfigEntry, queries};
 
 /// Updates this server's rate limits whenever the config entries change.
 pub(crate) async fn follow_rate_limit_entries(server: Arc<Server>, limiter: Arc<Limiter>) {
-    // Changes of entries of any kind wake this query.
-    let query = queries::entries(Kind::RequestLimit.into());
+    // Only the index of this query is used. It covers all kinds, because two of them set limits.
+    let query = queries::entries(String::new());
     let mut modified = 0;
     loop {
         let store = server.shared.load();
@@ -32,7 +32,7 @@ pub(crate) async fn follow_rate_limit_entries(server: Arc<Server>, limiter: Arc<
             limiter.rates.set_client_rates(clients);
         }
         let by_source = match limit {
-            None => source_limits(&store.read(&query)),
+            None => source_limits(&store.read(&queries::entries(Kind::RequestLimit.into()))),
             // A `rate-limit` entry with `Priority` overrides the `control-plane-request-limit` entries.
             Some(_) => Vec::new(),
         };

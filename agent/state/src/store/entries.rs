@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use super::command::{Outcome, Refusal};
@@ -54,6 +55,10 @@ pub(super) struct Entries {
     pub(super) gateways: u64,
     /// An upper bound for the index of the last change to an entry other than intentions. Snapshots do not store it.
     beyond_intentions: u64,
+    /// The index of the last change to each kind. A kind that is missing has not changed since `restored`.
+    by_kind: OrdMap<Arc<str>, u64>,
+    /// The value of `index` when the table was loaded from a snapshot.
+    restored: u64,
 }
 
 impl PartialEq for Entries {
@@ -71,6 +76,8 @@ impl Entries {
             index,
             gateways,
             beyond_intentions: index,
+            by_kind: OrdMap::new(),
+            restored: index,
         }
     }
 
@@ -184,6 +191,7 @@ impl Entries {
 
     fn changed(&mut self, change: &mut Change<'_>, kind: &str, name: Arc<str>) {
         self.index = change.index;
+        self.by_kind.insert(kind.into(), change.index);
         if *kind != Kind::ServiceIntentions {
             self.beyond_intentions = change.index;
         }
@@ -233,12 +241,8 @@ impl Entries {
         Self::restore(rows.collect(), index, index)
     }
 
-    pub(super) fn indexes(&self) -> Indexes {
-        Indexes::same(self.index)
-    }
-
-    /// The indexes for a result that does not depend on intentions. Intentions are tracked separately because they change most
-    /// often, and would otherwise wake the dozens of entry watches that each proxy has.
+    /// The indexes for a result that does not depend on intentions. Intentions change most often, and would otherwise wake
+    /// the dozens of entry watches that each proxy has.
     pub(super) fn indexes_without_intentions(&self) -> Indexes {
         Indexes {
             shown: self.index,
@@ -246,12 +250,18 @@ impl Entries {
         }
     }
 
-    /// The indexes for a query for one entry of this kind.
+    /// The indexes for a query for entries of one kind, or of all if `kind` is empty.
     pub(super) fn indexes_of_kind(&self, kind: &str) -> Indexes {
-        if *kind == Kind::ServiceIntentions {
-            self.indexes()
-        } else {
-            self.indexes_without_intentions()
+        if kind.is_empty() {
+            return Indexes::same(self.index);
+        }
+        // A status depends on entries of other kinds.
+        if kind.parse().is_ok_and(Kind::has_status) {
+            return self.indexes_without_intentions();
+        }
+        Indexes {
+            shown: self.index,
+            changed: self.by_kind.get(kind).copied().unwrap_or(self.restored),
         }
     }
 }

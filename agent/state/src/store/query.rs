@@ -554,8 +554,9 @@ impl Tables {
             | Query::PreparedQuery { .. }
             | Query::ListedPreparedQuery { .. } => self.prepared.indexes(),
             Query::Coordinates | Query::NodeCoordinate { .. } => self.coordinates.indexes(),
-            Query::Entries { .. } => self.entries.indexes(),
-            Query::Entry { kind, .. } => self.entries.indexes_of_kind(kind),
+            Query::Entries { kind } | Query::Entry { kind, .. } => {
+                self.entries.indexes_of_kind(kind)
+            }
             Query::Chain(_)
             | Query::GatewayServices { .. }
             | Query::IngressHealth { .. }

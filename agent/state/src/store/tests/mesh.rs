@@ -58,7 +58,7 @@ fn intention_write_does_not_wake_queries_for_chains_or_other_entry_kinds() {
     assert_eq!(queries.each_ref().map(|query| f.shown(query)), [2, 2, 2]);
     assert_eq!(queries.each_ref().map(|query| f.changed(query)), [1, 1, 2]);
     f.apply(delete("service-defaults", "web"));
-    assert_eq!(queries.each_ref().map(|query| f.changed(query)), [3, 3, 3]);
+    assert_eq!(queries.each_ref().map(|query| f.changed(query)), [3, 3, 2]);
 }
 
 impl Fixture {
@@ -328,4 +328,19 @@ fn virtual_ip_is_retained_while_the_service_has_an_instance_or_a_config_entry() 
     f.register("n", vec![instance("api")], vec![]);
     f.apply(delete("service-defaults", "db"));
     assert_eq!((f.address("web"), f.address("db")), (None, None));
+}
+
+#[test]
+fn list_of_one_kind_is_woken_only_by_its_own_kind_unless_it_has_a_status() {
+    let lists =
+        ["service-defaults", "service-resolver", "http-route", ""].map(|kind| Query::Entries {
+            kind: kind.to_owned(),
+        });
+    let mut f = Fixture::new();
+    f.apply(set(json!({"Kind": "service-defaults", "Name": "web"})));
+    f.apply(set(json!({"Kind": "service-resolver", "Name": "web"})));
+    assert_eq!(lists.each_ref().map(|list| f.shown(list)), [2; 4]);
+    assert_eq!(lists.each_ref().map(|list| f.changed(list)), [1, 2, 2, 2]);
+    f.apply(delete("service-defaults", "web"));
+    assert_eq!(lists.each_ref().map(|list| f.changed(list)), [3, 2, 3, 3]);
 }
