@@ -4,7 +4,7 @@
 //! coordinates also have a height for the access link, an adjustment for errors that the model cannot express, and a gravity term
 //! that pulls them towards the origin to prevent drift. All constants are Serf's, so that estimates are comparable.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -252,7 +252,7 @@ impl Vivaldi {
 /// Sorts entries by round-trip time from one node, for `?near=`.
 pub struct RttOrder {
     from: Coordinate,
-    places: BTreeMap<String, Coordinate>,
+    places: HashMap<String, Coordinate>,
 }
 
 impl RttOrder {
@@ -262,7 +262,7 @@ impl RttOrder {
         from: &str,
         places: impl IntoIterator<Item = (&'a str, &'a Coordinate)>,
     ) -> Option<Self> {
-        let places: BTreeMap<_, _> = places
+        let places: HashMap<_, _> = places
             .into_iter()
             .map(|(node, place)| (node.to_lowercase(), *place))
             .collect();

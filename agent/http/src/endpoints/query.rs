@@ -20,6 +20,7 @@ use crate::json;
 use crate::request::{Params, Request};
 use crate::response::{Response, empty};
 use agent_acl::{Access, HIDDEN_SECRET, Resource};
+use agent_env::{Random as _, SeededRandom};
 use agent_node as node;
 use agent_node::prepared::{self, Authority};
 use agent_rpc::Reply;
@@ -344,8 +345,10 @@ fn with_authority(context: &Context, authority: Authority<'_>) -> Option<Context
 }
 
 fn shuffle(context: &Context, entries: &mut [ServiceHealth]) {
+    // One system call for the seed: shuffling needs no secure randomness.
+    let random = SeededRandom::new(context.random().next_u64());
     for at in (1..entries.len()).rev() {
-        entries.swap(at, context.random().below(at as u64 + 1) as usize);
+        entries.swap(at, random.below(at as u64 + 1) as usize);
     }
 }
 

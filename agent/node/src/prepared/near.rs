@@ -1,6 +1,6 @@
 //! `Near`: the order of a query's instances by round-trip time. Pure.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use agent_state::queries::AddressOwners;
@@ -44,8 +44,8 @@ pub(crate) fn ranking(
 
 /// Sorts the instances by the position of their node in `ranking`, with unranked nodes last. The sort is stable.
 pub(super) fn sort(instances: &mut [ServiceHealth], ranking: &[Arc<str>]) {
-    let ranks: BTreeMap<&str, usize> = ranking.iter().map(|node| &**node).zip(0..).collect();
-    instances.sort_by_key(|entry| {
+    let ranks: HashMap<&str, usize> = ranking.iter().map(|node| &**node).zip(0..).collect();
+    instances.sort_by_cached_key(|entry| {
         ranks
             .get(entry.node.node.as_str())
             .copied()
