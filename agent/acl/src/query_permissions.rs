@@ -102,6 +102,9 @@ impl ResolvedToken {
             GraphQuery::Topology(request) => &request.service,
             GraphQuery::Gateway { gateway } | GraphQuery::Intentions { gateway } => gateway,
             GraphQuery::Connection { destination, .. } => destination,
+            GraphQuery::Between { destination, .. } => {
+                return self.need(Resource::Intention, destination, Read);
+            }
             // The answer is filtered.
             GraphQuery::Intention { .. } => return Ok(()),
             GraphQuery::Matching { services, .. } => {

@@ -268,26 +268,33 @@ pub fn with_id<'a>(
 pub fn from_sources(entries: &EntrySet, services: &[String]) -> Vec<Arc<ConfigEntry>> {
     let names: BTreeSet<&str> = services.iter().map(String::as_str).chain([ANY]).collect();
     let found = entries.referring_to_any(Kind::ServiceIntentions, &names);
-    let copies = found.filter_map(|entry| {
-        let fields: &ServiceIntentions = entry.get()?;
-        let wanted = fields
-            .sources
-            .iter()
-            .filter(|source| names.contains(&*source.name));
-        let sources: Vec<Source> = wanted.cloned().collect();
-        if sources.is_empty() {
-            return None;
-        }
-        let fields = ServiceIntentions {
-            sources: sources.into(),
-            jwt: fields.jwt.clone(),
-            meta: fields.meta.clone(),
-        };
-        Some(Arc::new(
-            entry.with_fields(Entry::ServiceIntentions(fields)),
-        ))
-    });
-    copies.collect()
+    found
+        .filter_map(|entry| with_sources(entry, |name| names.contains(name)))
+        .collect()
+}
+
+/// A copy of an entry with only the sources that have a wanted name; `None` if there are none.
+pub fn with_sources(
+    entry: &ConfigEntry,
+    is_wanted: impl Fn(&str) -> bool,
+) -> Option<Arc<ConfigEntry>> {
+    let fields: &ServiceIntentions = entry.get()?;
+    let wanted = fields
+        .sources
+        .iter()
+        .filter(|source| is_wanted(&source.name));
+    let sources: Vec<Source> = wanted.cloned().collect();
+    if sources.is_empty() {
+        return None;
+    }
+    let fields = ServiceIntentions {
+        sources: sources.into(),
+        jwt: fields.jwt.clone(),
+        meta: fields.meta.clone(),
+    };
+    Some(Arc::new(
+        entry.with_fields(Entry::ServiceIntentions(fields)),
+    ))
 }
 
 /// Computes Consul's precedence of an intention. Of the intentions that match a connection, the one with the highest precedence

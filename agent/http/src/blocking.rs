@@ -195,13 +195,15 @@ pub(super) async fn read<T: FromAnswer>(
     read.answer(context, found, query).await
 }
 
-/// Like [`read`], but without a leader it returns the last result that this agent knows.
-pub(super) async fn read_or_last_known<T: FromAnswer>(
+/// Like [`read`], but derives the result from this agent's last answer to `known` if no leader answers `query`.
+pub(super) async fn read_or_last_known<T: FromAnswer, K: FromAnswer>(
     context: &Context,
     params: &Params,
     query: &TypedQuery<T>,
+    known: &TypedQuery<K>,
+    derive: impl FnOnce(K) -> T,
 ) -> Result<(T, Headers), Error> {
-    let mut cached = Read::new(context, params, query.query())?;
+    let mut cached = Read::new(context, params, known.query())?;
     if cached.consistency() != Consistency::Default || !context.settings().use_cache {
         return read(context, params, query).await;
     }
@@ -215,19 +217,22 @@ pub(super) async fn read_or_last_known<T: FromAnswer>(
     } else {
         // This read also keeps the entry in the cache, so that it is available during an outage. Only the first lookup reaches
         // the servers.
-        cached.find(context, query.query()).await?.known_leader
+        cached.find(context, known.query()).await?.known_leader
     };
 
     // Prefer the leader, because the cache may lack a write that the caller has just made.
     if asks_leader {
         match read(context, params, query).await {
-            Err(error) if error.status.is_server_error() => {}
+            Err(error)
+                if error.status.is_server_error()
+                    || error.status == hyper::StatusCode::TOO_MANY_REQUESTS => {}
             result => return result,
         }
     }
 
-    let found = cached.find(context, query.query()).await?;
-    cached.answer(context, found, query).await
+    let found = cached.find(context, known.query()).await?;
+    let (answer, headers) = cached.answer(context, found, known).await?;
+    Ok((derive(answer), headers))
 }
 
 /// Refuses `?ns=` and `?partition=`, which need Consul Enterprise.

@@ -179,6 +179,9 @@ queries! {
         Query::Graph(GraphQuery::Matching { end, services });
     /// The entries that have an intention with this ID.
     intention(id: String) -> Vec<Arc<ConfigEntry>> = Query::Graph(GraphQuery::Intention { id });
+    /// The entry of a destination, with only its intentions from one source.
+    intentions_between(source: String, destination: String) -> Vec<Arc<ConfigEntry>> =
+        Query::Graph(GraphQuery::Between { source, destination });
     /// The decision of the intentions on a connection; `None` if no intention applies.
     connection_decision(source: String, destination: String) -> Option<Decision> =
         Query::Graph(GraphQuery::Connection { source, destination });

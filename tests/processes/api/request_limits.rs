@@ -378,3 +378,26 @@ fn a_connect_authorize_request_counts_as_one_read_for_the_rate_limit() {
         (reply.status == 200).then_some(()).ok_or(reply.text())
     });
 }
+
+#[test]
+fn connect_authorize_is_answered_while_a_rate_limit_admits_only_intention_match() {
+    let mut cluster = Cluster::new();
+    cluster["A"].start(&["-server", "-bootstrap"]);
+    cluster["A"].wait_for_leader();
+    let http = cluster["A"].http();
+    for entry in [
+        json!({"Kind": "service-intentions", "Name": "db", "Sources": [{"Name": "web", "Action": "deny"}]}),
+        json!({"Kind": "rate-limit", "Name": "global", "Config": {
+            "ReadRate": 0, "Priority": true, "ExcludeEndpoints": ["Intention.Match"]}}),
+    ] {
+        assert_ok(&http.put("/v1/config", entry.to_string()).unwrap());
+    }
+    wait_for_status(&cluster, "A", 429);
+
+    let body =
+        r#"{"Target": "db", "ClientCertURI": "spiffe://a.consul/ns/default/dc/dc1/svc/web"}"#;
+    let reply = http.request("POST", "/v1/agent/connect/authorize", body.as_bytes());
+    let reply = reply.unwrap();
+    assert_ok(&reply);
+    assert_eq!(reply.json()["Authorized"], false);
+}

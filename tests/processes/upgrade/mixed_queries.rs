@@ -37,6 +37,7 @@ fn new_follower_and_client_answer_as_a_leader_of_the_previous_release_does() {
         (&*query, ""),
         ("/v1/query/b/explain", ""),
         (&intention, ""),
+        ("/v1/connect/intentions/exact?source=web&destination=a", ""),
         ("/v1/operator/usage", "/Usage"),
         ("/v1/internal/ui/catalog-overview", "/Nodes"),
     ] {

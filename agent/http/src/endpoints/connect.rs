@@ -1,5 +1,6 @@
 //! `/v1/connect/ca` and `/v1/agent/connect`: CA roots, leaf certificates and authorization of mesh connections.
 
+use std::convert::identity;
 use std::time::Duration;
 
 use hyper::StatusCode;
@@ -148,7 +149,8 @@ async fn roots(context: &Context, request: &Request) -> Result<Response, Error> 
 /// Like [`roots`], but returns the last known roots if there is no leader.
 async fn agent_roots(context: &Context, request: &Request) -> Result<Response, Error> {
     let show = roots_format(context, &request.params)?;
-    show(read_or_last_known(context, &request.params, &queries::ca_roots()).await?)
+    let query = queries::ca_roots();
+    show(read_or_last_known(context, &request.params, &query, &query, identity).await?)
 }
 
 /// Validates a request for the CA roots, and returns a function that renders the response from the read's result.

@@ -187,8 +187,9 @@ fn unknown() -> Error {
 async fn show_exact(context: &Context, request: &Request) -> Result<Response, Error> {
     let (source, destination) = ends(&request.params)?;
     let params = &request.params;
-    let (entries, headers) = match read(context, params, &entry_query(destination)).await {
-        Ok((entry, headers)) => (Vec::from_iter(entry), headers),
+    let query = queries::intentions_between(source.to_owned(), destination.to_owned());
+    let (entries, headers) = match read(context, params, &query).await {
+        Ok(found) => found,
         // The token may not read the destination's entry. Retry by source, because permission on the source is enough, as for
         // `match`.
         Err(denied) if denied.status == StatusCode::FORBIDDEN => {
@@ -338,9 +339,11 @@ pub(crate) async fn decide_at_agent(
     {
         return decide(context, params, source, destination).await;
     }
-    let query = queries::matching_intentions(End::Destination, vec![destination.to_owned()]);
-    let (found, headers) = read_or_last_known(context, params, &query).await?;
-    Ok((intentions::decide(&found, source, destination), headers))
+    let query = queries::connection_decision(source.to_owned(), destination.to_owned());
+    // These intentions also decide on sources that nobody has asked about before the outage.
+    let known = queries::matching_intentions(End::Destination, vec![destination.to_owned()]);
+    let derive = |entries: Vec<_>| intentions::decide(&entries, source, destination);
+    read_or_last_known(context, params, &query, &known, derive).await
 }
 
 fn required<'a>(params: &'a Params, name: &str) -> Result<&'a str, Error> {

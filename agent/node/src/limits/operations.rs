@@ -324,6 +324,7 @@ impl Operation {
             Query::Graph(GraphQuery::Intentions { .. }) => "Internal.GatewayIntentions",
             Query::Graph(GraphQuery::Connection { .. }) => "Intention.Check",
             Query::Graph(GraphQuery::Intention { .. }) => "ConfigEntry.List",
+            Query::Graph(GraphQuery::Between { .. }) => "ConfigEntry.Get",
             Query::Graph(GraphQuery::Matching { .. }) => "Intention.Match",
             Query::CaRoots => "ConnectCA.Roots",
             Query::CaConfig => "ConnectCA.ConfigurationGet",

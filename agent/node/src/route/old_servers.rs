@@ -12,6 +12,10 @@ pub(super) fn broader_query(query: &Query) -> Option<Query> {
         Query::Graph(GraphQuery::Intention { .. }) => Some(Query::Entries {
             kind: Kind::ServiceIntentions.into(),
         }),
+        Query::Graph(GraphQuery::Between { destination, .. }) => Some(Query::Entry {
+            kind: Kind::ServiceIntentions.into(),
+            name: destination.clone(),
+        }),
         _ => None,
     }
 }

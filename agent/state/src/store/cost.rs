@@ -142,7 +142,11 @@ impl Tables {
                 end: End::Source, ..
             }) => entries_of(Kind::ServiceIntentions),
             Query::Graph(GraphQuery::Matching { services, .. }) => services.len(),
-            Query::Graph(GraphQuery::Connection { .. } | GraphQuery::Intention { .. }) => 1,
+            Query::Graph(
+                GraphQuery::Connection { .. }
+                | GraphQuery::Intention { .. }
+                | GraphQuery::Between { .. },
+            ) => 1,
             Query::Sessions => self.sessions.rows.len(),
             Query::NodeSessions { node } => self
                 .sessions

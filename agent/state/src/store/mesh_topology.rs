@@ -48,6 +48,13 @@ pub enum GraphQuery {
         /// The ID.
         id: String,
     },
+    /// The entry of a destination, with only its intentions from one source. Answered with [`Answer::Entries`].
+    Between {
+        /// The name of the source service.
+        source: String,
+        /// The name of the destination service.
+        destination: String,
+    },
 }
 
 /// The answer to a [`GraphQuery`]. Servers forward it over RPC, so its wire format is append only.
@@ -114,6 +121,15 @@ impl Tables {
                     .cloned()
                     .collect(),
             ),
+            GraphQuery::Between {
+                source,
+                destination,
+            } => {
+                let entry = self.intentions_to([destination.as_str()]).pop();
+                let copy =
+                    entry.and_then(|entry| intentions::with_sources(&entry, |name| name == source));
+                Answer::Entries(Vec::from_iter(copy))
+            }
             GraphQuery::Matching { end, services } => {
                 Answer::Entries(self.matching_intentions(*end, services))
             }
@@ -133,7 +149,12 @@ impl Tables {
             GraphQuery::Intentions { .. } => entries.max(catalog.services),
             GraphQuery::Connection { .. }
             | GraphQuery::Matching { .. }
-            | GraphQuery::Intention { .. } => entries,
+            | GraphQuery::Intention { .. }
+            | GraphQuery::Between { .. } => {
+                return self
+                    .entries
+                    .indexes_of_kind(Kind::ServiceIntentions.as_str());
+            }
         })
     }
 

@@ -52,9 +52,11 @@ impl Topic {
     fn of(query: &Query) -> Self {
         let lower = |name: &str| Arc::from(name.to_lowercase());
         match query {
-            Query::Graph(GraphQuery::Matching { .. } | GraphQuery::Intention { .. }) => {
-                Topic::Entries
-            }
+            Query::Graph(
+                GraphQuery::Matching { .. }
+                | GraphQuery::Intention { .. }
+                | GraphQuery::Between { .. },
+            ) => Topic::Entries,
             // Queries on several tables are checked after every command, and return only when their own index changed.
             Query::Noop
             | Query::Txn(_)
