@@ -31,7 +31,9 @@ const DEPTH_MAX: usize = 64;
 /// Maximum number of splits of a splitter after nested ones are merged into it.
 const SPLITS_MAX: usize = 1024;
 /// Maximum number of failover targets of a new chain. Each subset has its own, so small entries could define millions.
-const FAILOVERS_MAX: usize = 10_000;
+pub(crate) const FAILOVERS_MAX: usize = 10_000;
+/// A failover target counts once more for each so many bytes of its ID and its filter, which the chain repeats.
+const FAILOVER_BYTES: usize = 256;
 
 /// The trust domain of a chain whose server names are not used.
 const ANY_TRUST_DOMAIN: &str = "consul";
@@ -95,14 +97,19 @@ pub(crate) fn outline(service: &str, entries: &EntrySet) -> Result<Outline, Erro
     })
 }
 
-/// Checks only the limit on failover targets. Other chains are compiled without it, because 0.7.0 has none.
-pub(crate) fn check_size(service: &str, entries: &EntrySet) -> Result<(), Error> {
+/// Counts the failover targets of a chain, and fails only if they exceed `limit`. Other chains are compiled without a limit,
+/// because 0.7.0 has none.
+pub(crate) fn count_failovers(
+    service: &str,
+    entries: &EntrySet,
+    limit: usize,
+) -> Result<usize, Error> {
     let request = any_request(service);
     let mut compiler = Compiler::new(&request, ANY_TRUST_DOMAIN, entries);
-    compiler.failovers_left = FAILOVERS_MAX;
-    match compiler.compile() {
+    compiler.failovers_left = limit;
+    match compiler.router() {
         Err(error @ Error::TooManyFailovers { .. }) => Err(error),
-        _ => Ok(()),
+        _ => Ok(limit - compiler.failovers_left),
     }
 }
 

@@ -245,12 +245,13 @@ impl<'a> AffectedEntries<'a> {
     }
 }
 
-/// Refuses a change that makes a chain too large. A chain that an older release let grow can still be changed.
+/// Refuses a change that makes a chain too large. A chain that an older release let grow can be changed, but cannot grow further.
 fn check_size(service: &str, change: ProposedChange<'_>) -> Result<(), Error> {
-    match chain::check_size(service, change.after) {
-        Err(why) if chain::check_size(service, change.before).is_ok() => Err(why.into()),
-        _ => Ok(()),
+    if chain::count_failovers(service, change.after, chain::FAILOVERS_MAX).is_err() {
+        let before = chain::count_failovers(service, change.before, usize::MAX)?;
+        chain::count_failovers(service, change.after, before)?;
     }
+    Ok(())
 }
 
 fn check_name_conflict(change: ProposedChange<'_>, other: Kind) -> Result<(), Error> {

@@ -130,7 +130,7 @@ impl<'a> Compiler<'a> {
     }
 
     /// Creates all nodes, and returns the key of the first.
-    fn router(&mut self) -> Result<String, Error> {
+    pub(super) fn router(&mut self) -> Result<String, Error> {
         let service = self.request.service.as_str();
         let Some(router) = self.routing_entry::<ServiceRouter>(service) else {
             return self.splitter_or_resolver(service);

@@ -26,7 +26,7 @@ pub enum Error {
     )]
     TooManySplits { chain: String },
     #[error(
-        "discovery chain {chain:?} has more than {FAILOVERS_MAX} failover targets, counted for each subset that is used: shorten the Failover of the service-resolver {service:?}"
+        "discovery chain {chain:?} has more than {FAILOVERS_MAX} failover targets, counted for each subset that is used and several times if a name or filter is long: shorten the Failover of the service-resolver {service:?}"
     )]
     TooManyFailovers { chain: String, service: String },
     #[error("detected circular reference: [{}]", .nodes.join(" -> "))]

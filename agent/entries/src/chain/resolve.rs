@@ -5,7 +5,7 @@ use std::time::Duration;
 use indexmap::IndexSet;
 
 use super::compiler::{Compiler, or};
-use super::{Error, FailoverTargets, Node, NodeType, Resolver, Target, sni};
+use super::{Error, FAILOVER_BYTES, FailoverTargets, Node, NodeType, Resolver, Target, sni};
 use crate::model::{Block, BlockFields as _, Failover, Nanos, ServiceResolver, Subset, is_default};
 
 /// Default connect timeout. Source: Consul.
@@ -250,22 +250,24 @@ impl<'a> Compiler<'a> {
         to: TargetRef<'a>,
         failover: &'a Failover,
     ) -> Result<Block<FailoverTargets>, Error> {
-        let others = alternatives(failover);
-        self.failovers_left = self
-            .failovers_left
-            .checked_sub(others.len())
-            .ok_or_else(|| Error::TooManyFailovers {
-                chain: self.request.service.clone(),
-                service: to.service.to_owned(),
-            })?;
-
         let mut targets = Vec::new();
-        for other in others {
+        for other in alternatives(failover) {
             let (other_id, other) = self.identify(to.rewritten(other));
+            let mut bytes = other_id.len();
             // A target is not its own failover.
             if other_id != id {
-                targets.push(self.resolve(other)?.id);
+                let target = self.resolve(other)?.id;
+                let subset = self.targets.get(&target).map(|target| &target.subset);
+                bytes = bytes.max(target.len()) + subset.map_or(0, |subset| subset.filter.len());
+                targets.push(target);
             }
+            self.failovers_left = self
+                .failovers_left
+                .checked_sub(1 + bytes / FAILOVER_BYTES)
+                .ok_or_else(|| Error::TooManyFailovers {
+                    chain: self.request.service.clone(),
+                    service: to.service.to_owned(),
+                })?;
         }
         if targets.is_empty() {
             return Ok(Block::default());

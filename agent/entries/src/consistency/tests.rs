@@ -286,9 +286,20 @@ fn chain_with_too_many_failover_targets_is_refused_only_when_it_is_proposed() {
         "{error}"
     );
     assert_eq!(written(&others, resolver(101)), Ok(()));
-    // A chain that is too large already can shrink step by step.
-    assert_eq!(
-        proposed(&[global("http"), router, resolver(102)], resolver(101)),
-        Ok(())
-    );
+    // A chain that is too large already can shrink step by step, but cannot grow.
+    let too_large = [global("http"), router, resolver(102)];
+    assert_eq!(proposed(&too_large, resolver(101)), Ok(()));
+    assert!(proposed(&too_large, resolver(103)).is_err());
+}
+
+#[test]
+fn failover_target_with_a_long_filter_counts_several_times() {
+    let resolver = |value: &str| {
+        let datacenters = Value::from_iter((0..1000).map(|number| format!("far{number}")));
+        json!({"Kind": "service-resolver", "Name": "db", "DefaultSubset": "v1", "Failover": {"*": {"Datacenters": datacenters}},
+            "Subsets": {"v1": {"Filter": format!("Service.Meta.version == {value}")}}})
+    };
+    assert_eq!(proposed(&[], resolver("one")), Ok(()));
+    let error = proposed(&[], resolver(&"x".repeat(4000))).unwrap_err();
+    assert!(error.to_string().contains("failover targets"), "{error}");
 }
