@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use crate::{Caller, Error};
 use agent_config::{Config, Tokens};
 use agent_env::{Disk, Env, text_file, write_atomic};
-use agent_local::{CatalogToken, Local};
+use agent_local::{CatalogToken, Cause, Local};
 use agent_types::Secret;
 
 /// Purpose of a token of the agent.
@@ -192,9 +192,12 @@ impl AgentTokens {
     pub fn set_token(&self, token_use: TokenUse, secret: &str) -> Result<(), Error> {
         let _guard = self.configured.lock();
         let mut tokens = Tokens::clone(&self.active.load());
-        *token_use.secret_mut(&mut tokens) = Secret(secret.to_owned());
+        let old = std::mem::replace(token_use.secret_mut(&mut tokens), Secret(secret.to_owned()));
         self.active.store(Arc::new(tokens));
-        self.local.retry_denied();
+        // The same token may have gained the permissions that it lacked.
+        if old.0 != secret || self.local.sync_report().count(Cause::Acl) > 0 {
+            self.local.retry_denied();
+        }
 
         let Some(file) = self.tokens_file() else {
             return Ok(());
