@@ -172,6 +172,7 @@ fn settings(merged: &mut Fields, global: &ProxyDefaults, own: &ServiceDefaults) 
         return;
     }
 
+    // A key of the registration also overrides the defaults that spell it differently.
     let config = config_of(merged);
     let registered = config.as_object().into_iter().flatten();
     let mut spellings: HashMap<String, Vec<&str>> = HashMap::new();

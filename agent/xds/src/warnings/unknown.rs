@@ -1,4 +1,4 @@
-//! Warnings about fields with a fixed set of values that have another one. Consul rejects most of these cases.
+//! Warnings about values that are not among those that a field allows. Consul rejects most of these cases.
 
 use serde_json::Value;
 
