@@ -3,6 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use agent_client::{escape_path, query};
+use agent_entries::Kind as EntryKind;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use hyper::StatusCode;
 use serde_json::{Map, Value, json};
@@ -21,26 +22,8 @@ const READS_AT_ONCE: usize = 16;
 /// Lists the intentions of Consul before 1.9, which are not config entries.
 const LEGACY_INTENTIONS: &str = "/v1/connect/intentions";
 
-/// The kinds of config entries that users write, without intentions. Source: Consul's documentation.
-const ENTRY_KINDS: [&str; 17] = [
-    "api-gateway",
-    "control-plane-request-limit",
-    "exported-services",
-    "file-system-certificate",
-    "http-route",
-    "ingress-gateway",
-    "inline-certificate",
-    "jwt-provider",
-    "mesh",
-    "proxy-defaults",
-    "sameness-group",
-    "service-defaults",
-    "service-resolver",
-    "service-router",
-    "service-splitter",
-    "tcp-route",
-    "terminating-gateway",
-];
+/// A kind of config entry that only Consul Enterprise has. It is listed so that its entries are reported.
+const SAMENESS_GROUP: &str = "sameness-group";
 
 /// The result of listing a kind.
 pub(crate) struct Listing {
@@ -93,7 +76,7 @@ pub(crate) async fn list(
 async fn entries_kind_by_kind(side: &ReadOnly) -> Result<(Vec<Value>, u64), Error> {
     let mut all = Vec::new();
     let mut index = 0;
-    for kind in ENTRY_KINDS {
+    for kind in entry_kinds() {
         match side.json::<Vec<Value>>(&format!("/v1/config/{kind}")).await {
             Ok((entries, of_kind)) => {
                 all.extend(entries);
@@ -104,6 +87,20 @@ async fn entries_kind_by_kind(side: &ReadOnly) -> Result<(Vec<Value>, u64), Erro
         }
     }
     Ok((all, index))
+}
+
+/// The kinds of config entries that users write, without intentions.
+fn entry_kinds() -> impl Iterator<Item = &'static str> {
+    EntryKind::ALL
+        .iter()
+        .filter(|kind| {
+            !matches!(
+                kind,
+                EntryKind::ServiceIntentions | EntryKind::BoundApiGateway
+            )
+        })
+        .map(|kind| kind.as_str())
+        .chain([SAMENESS_GROUP])
 }
 
 /// Whether a list failed because Consul does not know the kind of config entry. That includes the empty kind, which lists all
@@ -310,9 +307,10 @@ mod tests {
 
     #[tokio::test]
     async fn config_entries_are_listed_by_kind_if_listing_all_kinds_fails() {
-        let mut answers = [(500, "invalid config entry kind: "); 1 + ENTRY_KINDS.len()];
+        let kinds = entry_kinds().count();
+        let mut answers = vec![(500, "invalid config entry kind: "); 1 + kinds];
         answers[2] = (200, "[{}]");
-        answers[ENTRY_KINDS.len()] = (200, "[{}, {}]");
+        answers[kinds] = (200, "[{}, {}]");
         assert_eq!(count(Kind::ConfigEntries, &answers).await.unwrap(), 3);
         answers[5] = (403, "Permission denied");
         assert!(count(Kind::ConfigEntries, &answers).await.is_err());
