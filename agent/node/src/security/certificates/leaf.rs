@@ -91,6 +91,11 @@ impl LeafWatch {
                         () = sleep(pause) => {}
                         found = route.ca_roots(index, pause) => roots = found,
                     }
+                    // A stopping server ends the wait early. End this wait too, because that server may answer no further read.
+                    let is_unchanged = matches!(roots, Ok((_, at)) if at == index);
+                    if is_unchanged && now.elapsed() < pause {
+                        return Ok((leaf, known));
+                    }
                 }
                 // The renewal has failed, or the roots are unknown.
                 _ => {
