@@ -52,6 +52,11 @@ impl Local {
         self.changed();
     }
 
+    /// Whether the servers have refused a write or the last read. Unlike [`Local::sync_report`], this compares no rows.
+    pub fn has_refusals(&self) -> bool {
+        self.sync().has_refusals()
+    }
+
     /// Reports the problems that prevent this agent's state from being synced to the catalog.
     pub fn sync_report(&self) -> SyncReport {
         self.sync().report(&self.table())

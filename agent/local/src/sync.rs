@@ -271,6 +271,11 @@ impl SyncState {
         }
     }
 
+    /// Whether a write or the last read was refused.
+    pub(super) fn has_refusals(&self) -> bool {
+        !self.retries.is_empty() || self.unread.is_some()
+    }
+
     /// Reports the rows that currently cannot be synced.
     pub(super) fn report(&self, table: &Table) -> SyncReport {
         let unsynced = |change: Change| {

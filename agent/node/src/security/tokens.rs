@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use crate::{Caller, Error};
 use agent_config::{Config, Tokens};
 use agent_env::{Disk, Env, text_file, write_atomic};
-use agent_local::{CatalogToken, Cause, Local};
+use agent_local::{CatalogToken, Local};
 use agent_types::Secret;
 
 /// Purpose of a token of the agent.
@@ -195,7 +195,7 @@ impl AgentTokens {
         let old = std::mem::replace(token_use.secret_mut(&mut tokens), Secret(secret.to_owned()));
         self.active.store(Arc::new(tokens));
         // The same token may have gained the permissions that it lacked.
-        if old.0 != secret || self.local.sync_report().count(Cause::Acl) > 0 {
+        if old.0 != secret || self.local.has_refusals() {
             self.local.retry_denied();
         }
 
