@@ -192,10 +192,10 @@ impl AgentTokens {
     pub fn set_token(&self, token_use: TokenUse, secret: &str) -> Result<(), Error> {
         let _guard = self.configured.lock();
         let mut tokens = Tokens::clone(&self.active.load());
-        let old = std::mem::replace(token_use.secret_mut(&mut tokens), Secret(secret.to_owned()));
+        *token_use.secret_mut(&mut tokens) = Secret(secret.to_owned());
         self.active.store(Arc::new(tokens));
-        // The same token may have gained the permissions that it lacked.
-        if old.0 != secret || self.local.has_refusals() {
+        // A token changes no row, so a full sync can only help with what was refused.
+        if self.local.has_refusals() {
             self.local.retry_denied();
         }
 
