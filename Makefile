@@ -165,8 +165,8 @@ bench: prepare
 ## Takes the screenshots of the manual again, with Chromium
 screenshots:
 	$(CARGO) build $(PROGRAMS)
-	cd agent/ui && npm ci --silent
-	cd agent/ui && SERVERS=http://127.0.0.1:8500 node --test screenshots.js
+	cd agent/api/ui && npm ci --silent
+	cd agent/api/ui && SERVERS=http://127.0.0.1:8500 node --test screenshots.js
 
 ## Sends the same requests to the agent and to CONSUL=PATH, and prints the differences
 ## GROUP="kv acl": only these files of tests/compare/requests; GROUP=random or random-agent, SEED=N: one seed again

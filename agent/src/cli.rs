@@ -3,16 +3,17 @@
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use crate::config::Options;
 use crate::{BUILD_DATE, REVISION, daemon};
 use agent_cli::{Binary, CommandResult, Failure, Io};
+use agent_config::Options;
 
 pub use agent_cli::{commands, verbs};
 
 /// The version numbers that the agent reports.
 pub mod version {
-    pub use crate::{AGENT_VERSION, BUILD_DATE};
+    pub use crate::BUILD_DATE;
     pub use agent_cli::version::PROTOCOLS;
+    pub use agent_types::version::AGENT_VERSION;
 }
 
 /// Runs a command line, which starts with the binary's name, and returns its exit code.

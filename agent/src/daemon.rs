@@ -13,14 +13,16 @@ use futures::FutureExt as _;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc};
 
-use crate::config::{self, Config, Machine, Options};
-use crate::log::{self, Log};
-use crate::node::{self, Node, Phase};
-use crate::{dns, http};
-use agent_data_dir::{self as data_dir, takeover};
+use agent_config::{self, Config, Machine, Options};
+use agent_data_dir as data_dir;
+use agent_dns as dns;
 use agent_env::{
     Env, EventLoop, MonitoredDisk, RealDisk, RuntimeThread, Threads, startup, text_file,
 };
+use agent_http as http;
+use agent_log::{self, Log};
+use agent_node::{self, Node, Phase};
+use agent_takeover as takeover;
 
 mod api;
 mod auto_reload;

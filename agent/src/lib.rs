@@ -5,26 +5,8 @@
 
 pub mod cli;
 mod daemon;
-pub mod dns;
-mod grpc;
-mod mesh;
 
-// Re-exports of the lower-level crates, under their public paths.
-pub use agent_acl as acl;
-pub use agent_ca as ca;
-pub use agent_client as client;
-pub use agent_config as config;
-pub use agent_config::{service_definition, sockaddr, watch};
-pub use agent_http as http;
-pub use agent_leader as leader;
-pub use agent_local as local;
-pub use agent_log as log;
-pub use agent_metrics as metrics;
-pub use agent_node as node;
-pub use agent_node::{prepared, recent_events as events};
-pub use agent_rpc as rpc;
-pub use agent_tls as tls;
-pub use agent_types::version::{AGENT_VERSION, BUILD, PRODUCT, VERSION};
+use agent_types::version::{AGENT_VERSION, PRODUCT, VERSION};
 
 /// Source revision, from git or from `AGENT_REVISION` at build time. Empty if neither is available.
 pub const REVISION: &str = match option_env!("AGENT_REVISION") {

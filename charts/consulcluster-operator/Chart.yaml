@@ -7,7 +7,7 @@ appVersion: "0.8.0"
 kubeVersion: ">=1.29.0-0"
 keywords: [consul, service-discovery, service-mesh, key-value, dns, raft, operator]
 home: https://github.com/consulcluster/consulcluster
-icon: https://raw.githubusercontent.com/consulcluster/consulcluster/HEAD/agent/ui/assets/icon.svg
+icon: https://raw.githubusercontent.com/consulcluster/consulcluster/HEAD/agent/api/ui/assets/icon.svg
 sources:
   - https://github.com/consulcluster/consulcluster
 annotations:

@@ -82,7 +82,7 @@ impl Checker {
             ),
             (
                 "secretkey",
-                include_str!("../../agent/acl/src/login/tests/client_key.pem").to_owned(),
+                include_str!("../../agent/data/acl/src/login/tests/client_key.pem").to_owned(),
             ),
             ("gossipkey", GOSSIP_KEY.to_owned()),
             (

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use agent_state::entries::field_paths;
+use agent_entries::field_paths;
 use serde_json::Value;
 
 use crate::model::Markers;

@@ -21,8 +21,8 @@
 
 use std::sync::LazyLock;
 
-use agent::http::{Endpoint, Permission, endpoint_of, endpoints};
-use agent_state::entries::Kind as EntryKind;
+use agent_entries::Kind as EntryKind;
+use agent_http::{Endpoint, Permission, endpoint_of, endpoints};
 
 pub(crate) static OBJECTS: LazyLock<Vec<Line>> =
     LazyLock::new(|| parse(include_str!("objects.txt")));
@@ -191,7 +191,7 @@ fn every_api_route_has_a_request_in_the_access_test() {
         .collect();
 
     // The routing table of gRPC is a `match` on string literals.
-    let literals = include_str!("../../agent/src/grpc/route.rs").split('"');
+    let literals = include_str!("../../agent/api/grpc/src/route.rs").split('"');
     let mut wanted: Vec<_> = literals
         .filter(|text| text.starts_with('/') && !text.contains(' '))
         .map(|path| ("GRPC", path))

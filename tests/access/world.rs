@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use agent_state::entries::Kind as EntryKind;
+use agent_entries::Kind as EntryKind;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tests::{AddressBlock, Agent, DEADLINE, Random, eventually};

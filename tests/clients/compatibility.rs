@@ -8,7 +8,7 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::Path;
 
-use agent::http::{Endpoint, endpoint_of, endpoints};
+use agent_http::{Endpoint, endpoint_of, endpoints};
 use tests::{Cluster, run};
 
 use crate::requests::Request;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use agent::http::{endpoint_of, endpoints};
+use agent_http::{endpoint_of, endpoints};
 use serde_json::Value;
 
 use crate::random;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use agent_state::filter::schema::{self, Schema};
+use agent_filter::schema::{self, Schema};
 use serde_json::{Value, json};
 use tests::{Cluster, eventually};
 

@@ -4,13 +4,13 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent::config::Config;
-use agent::dns;
-use agent::http::{self, Build, Parts, Process, Server};
-use agent::metrics::{self, Metrics};
-use agent::node::Node;
 use agent_client::{KvPair, KvPut};
+use agent_config::Config;
+use agent_dns as dns;
 use agent_env::{Env, Net};
+use agent_http::{self, Build, Parts, Process, Server};
+use agent_metrics::{self, Metrics};
+use agent_node::Node;
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use parking_lot::Mutex;

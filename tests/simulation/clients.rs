@@ -4,9 +4,9 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
-use agent::node::{Consistency, Node, ReadOptions};
 use agent_client::{KvPair, KvPut};
 use agent_env::{Random as _, SeededRandom};
+use agent_node::{Consistency, Node, ReadOptions};
 use agent_state::{KvEntry, queries};
 use futures::future::join_all;
 use tokio::task::spawn_local;

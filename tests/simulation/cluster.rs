@@ -6,8 +6,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent::node::Node;
 use agent_env::{Keep, Random as _, SeededRandom};
+use agent_node::Node;
 use tests::{Source, Violation};
 
 use self::host::{Host, Request};

@@ -1,6 +1,6 @@
 //! The Raft-related fields of a server's `info`, parsed.
 
-use agent::node::Node;
+use agent_node::Node;
 
 /// The state of a server as its `info` reports it.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,4 +1,4 @@
-//! Tests the web interface in a real browser. The tests themselves are in `agent/ui/tests/`, and this file starts clusters for
+//! Tests the web interface in a real browser. The tests themselves are in `agent/api/ui/tests/`, and this file starts clusters for
 //! them.
 //!
 //! Files that end in `.acl.test.js` get a server with ACLs, and those that end in `.outage.test.js` a cluster of their own,
@@ -27,7 +27,7 @@ static SOURCES: LazyLock<TempDir> = LazyLock::new(|| {
         .tempdir()
         .expect("a temporary folder");
     copy(
-        &Path::new(env!("CARGO_MANIFEST_DIR")).join("../agent/ui"),
+        &Path::new(env!("CARGO_MANIFEST_DIR")).join("../agent/api/ui"),
         folder.path(),
     );
     run(Command::new("npm")

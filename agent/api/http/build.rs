@@ -15,7 +15,7 @@ fn main() {
     }
     let out = std::env::var("OUT_DIR").unwrap_or_default();
     let packed = pack(Path::new("../ui"), Path::new(&out));
-    packed.expect("agent/ui has an index.html and a directory assets");
+    packed.expect("agent/api/ui has an index.html and a directory assets");
 }
 
 /// Writes `web_interface.rs` to the directory `to`: a list of each file's name and gzipped content, sorted by name.

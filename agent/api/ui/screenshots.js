@@ -9,9 +9,9 @@ import { test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { api, open } from "./tests/browser.js";
 
-const folder = "../../docs/images";
+const folder = "../../../docs/images";
 const viewport = { width: 1200, height: 680 };
-const OPERATOR = "../../target/debug/operator";
+const OPERATOR = "../../../target/debug/operator";
 /** The pause before and after the rollout, which sets it apart in the timeline. */
 const SETTLE_MS = 8_000;
 
@@ -190,7 +190,7 @@ test("pictures that need a history and ACLs", async (context) => {
   const token = crypto.randomUUID();
   const acl = `acl { enabled = true tokens { initial_management = "${token}" } } limits { state_quota = "1GiB" }`;
   const flags = ["-dev", "-bind", host, "-client", host, "-hcl", acl];
-  const agent = spawn("../../target/debug/agent", flags, { stdio: "ignore" });
+  const agent = spawn("../../../target/debug/agent", flags, { stdio: "ignore" });
   context.after(() => agent.kill());
   /** @type {(method: string, path: string, body?: string, secret?: string) => Promise<Response>} */
   const call = (method, path, body, secret = token) =>

@@ -90,7 +90,7 @@ impl Selection for Entries {
             ("", "") => Ok((String::new(), true)),
             ("", _) => Err(Failure::Usage("Must specify the -kind parameter".into())),
             (kind, name) => {
-                agent_state::entries::check_kind(kind)
+                agent_entries::check_kind(kind)
                     .map_err(|error| Failure::Usage(error.to_string()))?;
                 Ok((format!("{kind}/{name}"), name.is_empty()))
             }

@@ -18,13 +18,13 @@ use uuid::Uuid;
 use crate::Node;
 use crate::answer::ReplyContext;
 use crate::security::certificates::certify;
-use agent_data_dir::takeover::probe;
 use agent_env::connection_limit::{ConnectionLimit, HandshakeSlot, ServerPort};
 use agent_env::{BoxStream, Listener};
 use agent_leader::peers::server_addr;
 use agent_raft::Service;
 use agent_raft::transport::{self, Handler, IncomingCall, MAX_FRAME, Purpose, REPLACED_TIME_MAX};
 use agent_rpc::{Mark, Request, Response};
+use agent_takeover::probe;
 use agent_tls::{Peer, Tls};
 use agent_types::ReportedErrors;
 

@@ -5,7 +5,7 @@ pub mod near;
 
 use regex_lite::Captures;
 
-use agent_state::filter::pattern;
+use agent_filter::pattern;
 use agent_state::queries::{self, TypedQuery};
 use agent_state::{CheckStatus, PreparedQuery, QueryFailover, ServiceHealth};
 use agent_types::duration;

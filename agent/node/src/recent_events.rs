@@ -8,8 +8,8 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use agent_acl::{Filtered, Permissions, Resource};
+use agent_filter::pattern;
 use agent_gossip::UserEvent;
-use agent_state::filter::pattern;
 pub use agent_types::event::index_of;
 
 /// Maximum number of stored events. Same as in Consul.

@@ -18,9 +18,10 @@ use acl::copy_acl;
 use authority::follow_primary_ca;
 use lineage::VerifiedPrimary;
 
+use agent_entries::name;
 use agent_env::with_jitter;
 use agent_state::queries::{self, TypedQuery};
-use agent_state::{Command, ConfigEntry, ConfigEntryCommand, Outcome, name};
+use agent_state::{Command, ConfigEntry, ConfigEntryCommand, Outcome};
 
 /// Timeout of the blocking query in the primary datacenter. Entries are compared again after it.
 const WAIT_MAX: Duration = Duration::from_secs(60);

@@ -9,14 +9,14 @@ use super::leader::Leader;
 use super::list_watch::WatchedLists;
 use super::{Membership, Phase, WriteTimers, health, limits, route, security};
 use agent_config::Config;
-use agent_data_dir::takeover;
-use agent_data_dir::takeover::plan::Plan;
-use agent_data_dir::takeover::probe::{self, Responder};
-use agent_data_dir::takeover::progress::Progress;
 use agent_env::Env;
 use agent_metrics::Metrics;
 use agent_raft::transport::Pool;
 use agent_raft::{Consensus, SharedStore};
+use agent_takeover as takeover;
+use agent_takeover::plan::Plan;
+use agent_takeover::probe::{self, Responder};
+use agent_takeover::progress::Progress;
 
 /// State that only a server has.
 pub(crate) struct Server {

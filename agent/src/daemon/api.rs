@@ -18,15 +18,17 @@ use tracing::Level;
 use super::StartError;
 use super::reload::Reloader;
 use super::watches::Watches;
-use crate::config::{Config, HttpAddress};
-use crate::http::{self, Build, InProcess, Parts, Process, Server};
-use crate::log::audit::AuditLog;
-use crate::log::{Log, Monitor};
-use crate::node::Node;
-use crate::tls::{Https, Tls};
-use crate::{BUILD_DATE, REVISION, VERSION, dns, grpc};
+use crate::{BUILD_DATE, REVISION, VERSION};
+use agent_config::{Config, HttpAddress};
+use agent_dns as dns;
 use agent_env::connection_limit::{LimitedListener, Protocol, refuse};
 use agent_env::{Env, Listener};
+use agent_grpc as grpc;
+use agent_http::{self, Build, InProcess, Parts, Process, Server};
+use agent_log::audit::AuditLog;
+use agent_log::{Log, Monitor};
+use agent_node::Node;
+use agent_tls::{Https, Tls};
 
 /// Time allowed for the last responses after the listeners have closed.
 const CLOSE_TIME_MAX: Duration = Duration::from_secs(2);

@@ -8,8 +8,8 @@ use std::time::Duration;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::reload::Reloader;
-use crate::config;
 use agent_client::tls::files::files_of;
+use agent_config;
 
 /// How often the files are read.
 const INTERVAL: Duration = Duration::from_secs(2);

@@ -2,9 +2,9 @@
 
 use std::fmt::Write as _;
 
-use crate::config::{Bootstrap, Config, TlsInterface};
 use crate::{AGENT_VERSION, BUILD_DATE};
 use crate::{PRODUCT, REVISION, VERSION};
+use agent_config::{Bootstrap, Config, TlsInterface};
 
 /// Whether gossip is encrypted: a key is configured, or stored in the keyring file.
 fn is_encrypted(config: &Config) -> bool {

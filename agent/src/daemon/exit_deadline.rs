@@ -8,7 +8,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::LEAVE_TIME_MAX;
 use super::signals::Action;
-use crate::config::Config;
+use agent_config::Config;
 
 /// Timeout for stopping the agent. The shutdown steps have their own timeouts, which add up to 8 s. Waits for Raft or the disk
 /// have none.

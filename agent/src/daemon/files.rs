@@ -4,7 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use super::{Error, failed, scratch};
-use crate::config::Config;
+use agent_config::Config;
 use agent_env::{bounded_file, startup};
 
 /// The temporary data directory of an agent in development mode or of a scratch server, deleted on drop.

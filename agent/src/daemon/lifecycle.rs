@@ -7,7 +7,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::reload::Reloader;
 use super::signals::{Action, Signal, decide};
-use crate::node;
+use agent_node;
 
 /// How a node ended without a signal.
 #[derive(Debug, Clone, PartialEq, Eq)]

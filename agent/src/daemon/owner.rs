@@ -7,7 +7,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::{Error, failed};
-use crate::config::Config;
+use agent_config::Config;
 use agent_data_dir::{self as data_dir, OWNER, clone::Role};
 use agent_env::{Env, write_atomic};
 pub(super) use agent_node::pod::of_pod;

@@ -3,8 +3,8 @@
 use agent_env::startup::permission_remedy;
 
 use super::{Error, StartError};
-use crate::config::HttpAddress;
-use crate::node;
+use agent_config::HttpAddress;
+use agent_node;
 
 const PORT_REMEDY: &str = "A port below 1024 needs the capability CAP_NET_BIND_SERVICE: in the consul image, \
     set CONSUL_ALLOW_PRIVILEGED_PORTS and omit --user.";
@@ -46,7 +46,8 @@ mod tests {
     use rustix::process::{getegid, geteuid};
 
     use super::*;
-    use crate::{config, dns};
+    use agent_config as config;
+    use agent_dns as dns;
 
     fn unreadable(kind: io::ErrorKind) -> Error {
         let path = "a.json".into();

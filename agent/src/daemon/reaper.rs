@@ -12,7 +12,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::Options;
 use super::signals::{self, Signal};
-use crate::config::Config;
+use agent_config::Config;
 
 /// Whether this process is PID 1 and the agent may run external commands.
 pub(super) fn is_needed(flags: &Options, config: &Config) -> bool {

@@ -9,10 +9,10 @@ use parking_lot::Mutex;
 use super::Options;
 use super::service_manager::ServiceManager;
 use super::watches::Watches;
-use crate::config::{self, Bootstrap, Config, Loaded, Machine};
-use crate::dns;
-use crate::log::Log;
-use crate::node::{Node, ReloadError};
+use agent_config::{self, Bootstrap, Config, Loaded, Machine};
+use agent_dns as dns;
+use agent_log::Log;
+use agent_node::{Node, ReloadError};
 
 /// Why a reload failed. The agent keeps its configuration.
 #[derive(Debug, thiserror::Error)]

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use rustix::process::{Signal, getpid, kill_process};
 
-use crate::config::Config;
+use agent_config::Config;
 
 /// Environment variable that `agent takeover` sets to the data directory of its temporary server.
 const DIRECTORY: &str = "AGENT_SCRATCH_DIRECTORY";

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 
 use uuid::Uuid;
 
-use crate::config::Config;
+use agent_config::Config;
 use agent_data_dir::{RAFT_ASIDE, has_raft, move_raft_aside};
 use agent_env::Env;
 
@@ -58,7 +58,7 @@ pub(super) fn if_ordered(config: &Config, owner: Option<&str>) -> io::Result<()>
 fn foreign_keyrings(config: &Config) -> Vec<PathBuf> {
     let env = Env::real();
     let conflicting = |name| {
-        let settings = crate::node::gossip_encryption(config, name);
+        let settings = agent_node::gossip_encryption(config, name);
         settings.conflicting_file(&env).cloned()
     };
     let names = ["local.keyring", "remote.keyring"];

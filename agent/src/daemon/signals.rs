@@ -6,7 +6,7 @@ use tokio::runtime::Handle;
 use tokio::signal::unix::{self, SignalKind, signal};
 use tokio::sync::mpsc;
 
-use crate::config::Config;
+use agent_config::Config;
 
 /// Environment variable that sets how long the agent keeps serving after SIGTERM. It is not a configuration key because older
 /// agents would reject the key.

@@ -13,10 +13,10 @@ use super::service_manager::ServiceManager;
 use super::service_manager::tests::received;
 use super::signals::{Action, Signal, decide};
 use super::{Options, PidFile, TemporaryDataDir, load};
-use crate::config::{Config, Machine};
-use crate::log::Log;
-use crate::node;
 use agent_cli::agent;
+use agent_config::{Config, Machine};
+use agent_log::Log;
+use agent_node;
 
 /// Upper bound for a hanging test. No result depends on it.
 const HANG: Duration = Duration::from_secs(60);

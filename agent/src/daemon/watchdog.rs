@@ -14,9 +14,9 @@ use super::exit_deadline::{ExitDeadline, STOP_TIME_MAX, time_limit};
 use super::reload::Reloader;
 use super::service_manager::KeepAlive;
 use super::signals::{self, Action, Signal, decide};
-use crate::log::Log;
-use crate::node::{Node, Phase};
 use agent_env::{Disk, EventLoop};
+use agent_log::Log;
+use agent_node::{Node, Phase};
 
 mod probes;
 mod stall_log;

@@ -8,9 +8,9 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::config::Watch;
-use crate::watch::{RETRY, RETRY_MAX, Seen, TIME_MAX};
 use agent_client::Client;
+use agent_config::Watch;
+use agent_config::watch::{RETRY, RETRY_MAX, Seen, TIME_MAX};
 use agent_env::{Backoff, Env, Net};
 
 mod handler;

@@ -1,7 +1,7 @@
 //! The desired object of a spec, in the format of Consul's API.
 
-use agent_state::entries::Kind;
-use agent_state::entries::intentions::EXTERNAL_SOURCE;
+use agent_entries::Kind;
+use agent_entries::intentions::EXTERNAL_SOURCE;
 use agent_types::document::normalize_key;
 use serde_json::{Map, Value, json};
 

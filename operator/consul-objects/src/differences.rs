@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use agent_state::entries;
-use agent_state::entries::central_config::is_empty;
+use agent_entries as entries;
+use agent_entries::central_config::is_empty;
 use agent_types::document::normalize_key;
 use serde_json::{Map, Value, json};
 

@@ -1,7 +1,7 @@
 //! Turns failed requests into verdicts for a resource.
 
 use agent_acl::Rules;
-use agent_state::entries;
+use agent_entries as entries;
 
 use super::verdict::REFUSED;
 use super::{Declared, ObjectKind, Verdict};

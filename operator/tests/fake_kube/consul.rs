@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use agent_state::entries::consistency::{self, ProposedChange};
-use agent_state::entries::{self, ConfigEntry, EntrySet};
+use agent_entries::consistency::{self, ProposedChange};
+use agent_entries::{self as entries, ConfigEntry, EntrySet};
 use agent_types::duration;
 use http::{Method, StatusCode};
 use k8s_openapi::jiff::{SignedDuration, Timestamp};

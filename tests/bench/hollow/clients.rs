@@ -6,11 +6,11 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent::config::{self, Config, FlagSettings, Format, Machine, SourceFile};
-use agent::node::{Node, ReadOptions, start_with_gossip};
+use agent_config::{self, Config, FlagSettings, Format, Machine, SourceFile};
 use agent_env::{BoxStream, Datagrams, Env, Listener, MemoryDisk, Net, RealNet};
 use agent_gossip::hollow::HollowPool;
 use agent_gossip::{Encryption, Settings, Tags};
+use agent_node::{Node, ReadOptions, start_with_gossip};
 use agent_state::queries;
 use futures::future::{BoxFuture, FutureExt as _, join_all};
 use serde_json::{Value, json};

@@ -24,7 +24,7 @@ impl Rest {
     /// Measures the real agents of a datacenter whose clients have just started.
     pub(super) fn measure(datacenter: &Datacenter) -> Self {
         // After this interval, the clients begin their periodic full syncs with the catalog.
-        let first_sync = agent::local::full_sync_interval(datacenter.size);
+        let first_sync = agent_local::full_sync_interval(datacenter.size);
         sleep(shortened(first_sync).max(MINUTE / 2));
         // Each client syncs once per interval.
         let time = shortened(first_sync.min(MINUTE * 6)).max(MINUTE / 2);

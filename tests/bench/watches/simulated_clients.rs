@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use agent::rpc::{Answer, ReadOptions, Request, Response};
 use agent_env::Env;
 use agent_raft::transport::{Pool, Purpose};
+use agent_rpc::{Answer, ReadOptions, Request, Response};
 use agent_state::Query;
 use tests::{Agent, DEADLINE, eventually};
 use tokio::runtime::Builder;

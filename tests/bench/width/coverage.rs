@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use agent::http::{endpoint_of, endpoints};
+use agent_http::{endpoint_of, endpoints};
 
 use super::datacenter::Route;
 use super::operation::{self, Kind, Operation, Step};

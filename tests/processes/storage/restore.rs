@@ -53,7 +53,7 @@ fn agents_resync_their_services_after_each_restore_before_the_periodic_sync() {
     let mut cluster = Cluster::new();
     let file = cluster.path("state.snap").display().to_string();
     let server = cluster.address("A");
-    let first_periodic_sync = Instant::now() + agent::local::full_sync_interval(2);
+    let first_periodic_sync = Instant::now() + agent_local::full_sync_interval(2);
     cluster["A"].start(&["-server", "-bootstrap"]);
     cluster["A"].wait_for_leader();
     cluster["B"].start(&["-retry-join", &server]);

@@ -8,9 +8,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent::config::{self, Config, FlagSettings, Format, Machine, SourceFile};
-use agent::node::{self, Node, Phase};
+use agent_config::{self, Config, FlagSettings, Format, Machine, SourceFile};
 use agent_env::{Env, MemoryDisk, Random as _, SeededRandom, simulate_sync_delay};
+use agent_node::{self, Node, Phase};
 use agent_raft::Inspector;
 use agent_state::KvEntry;
 use tokio::runtime::Handle;
@@ -87,8 +87,8 @@ pub(super) enum Request {
 
 /// The CA of every simulated cluster. Generating a CA would use the operating system's random numbers, so the seed would no
 /// longer determine the run.
-const CA_KEY: &str = include_str!("../../../agent/ca/src/tests/own-ca.key");
-const CA_ROOT: &str = include_str!("../../../agent/ca/src/tests/own-ca.pem");
+const CA_KEY: &str = include_str!("../../../agent/data/ca/src/tests/own-ca.key");
+const CA_ROOT: &str = include_str!("../../../agent/data/ca/src/tests/own-ca.pem");
 
 pub(super) fn data_dir() -> PathBuf {
     PathBuf::from("/data")

@@ -7,8 +7,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent::node::Node;
 use agent_env::{MemoryDisk, Net};
+use agent_node::Node;
 use agent_raft::{Observation, RaftId};
 use uuid::Uuid;
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use agent_state::entries::rate_limit;
+use agent_entries::rate_limit;
 use bytes::Bytes;
 use hyper::Method;
 use serde_json::json;

@@ -10,7 +10,7 @@ use hickory_proto::rr::rdata::{A, AAAA, CNAME, NS, PTR, SOA, SRV, TXT};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 
 use super::name::hex_address;
-use crate::config::Dns;
+use agent_config::Dns;
 use agent_state::{CheckStatus, Node, Query, Service, ServiceHealth, SmallMap};
 
 /// Maximum length of a string in a TXT record.

@@ -17,5 +17,5 @@ mod size;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use server::Transport;
+pub use server::Transport;
 pub use server::{BindError, Bound, Server, Settings, bind};

@@ -10,14 +10,14 @@ use hickory_proto::rr::{Name, RecordType};
 
 use super::answer::{Basis, Content, Group, RecordBuilder, is_healthy, select_port};
 use super::name::{Domains, NameTarget};
-use crate::config::Dns;
-use crate::node::Node;
-use crate::rpc;
+use agent_config::Dns;
+use agent_entries::Kind;
+use agent_entries::gateways::GatewayService;
+use agent_entries::name::fold;
 use agent_env::{Env, Random as _, SeededRandom};
+use agent_node::Node;
+use agent_rpc;
 use agent_state::ServiceHealth;
-use agent_state::entries::Kind;
-use agent_state::entries::gateways::GatewayService;
-use agent_state::name::fold;
 use agent_state::queries::{self, AddressOwners, TypedQuery};
 use agent_types::Secret;
 

@@ -10,7 +10,7 @@ use tokio::sync::Semaphore;
 
 use super::server::Transport;
 use super::size::DATAGRAM_MAX;
-use crate::config::Dns;
+use agent_config::Dns;
 use agent_env::connection_limit::LimitWarning;
 use agent_env::{DescriptorUse, Env};
 

@@ -24,11 +24,11 @@ use super::lookup::{Lookup, Reader};
 use super::name::{Domains, ParsedName};
 use super::recursor::Recursors;
 use super::size::{DATAGRAM_MAX, Limits, encode, head, refuse};
-use crate::config::{Config, Dns};
-use crate::metrics::{Metrics, Timer};
-use crate::node::Node;
+use agent_config::{Config, Dns};
 use agent_env::connection_limit::{LimitedListener, Protocol};
 use agent_env::{BoxStream, Datagrams, Env, Listener, Net, ReturnPath};
+use agent_metrics::{Metrics, Timer};
+use agent_node::Node;
 use agent_rpc::traffic::{Sample, Subject};
 use agent_types::Secret;
 
@@ -98,7 +98,7 @@ pub async fn bind(net: &dyn Net, addresses: &[SocketAddr]) -> Result<Bound, Bind
 
 /// The transport of a query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Transport {
+pub enum Transport {
     Udp,
     Tcp,
 }
@@ -396,19 +396,14 @@ impl Server {
     }
 
     /// Responds to an encoded query from an address; `None` if there must be no response.
-    pub(crate) async fn respond(
-        &self,
-        packet: &[u8],
-        over: Transport,
-        from: IpAddr,
-    ) -> Option<Vec<u8>> {
+    pub async fn respond(&self, packet: &[u8], over: Transport, from: IpAddr) -> Option<Vec<u8>> {
         let resolver = self.resolver.load_full();
         self.respond_from(&resolver, &resolver.lookup, packet, over, from)
             .await
     }
 
     /// As [`Server::respond`], with the permissions of this token instead of the DNS token's.
-    pub(crate) async fn respond_with_token(
+    pub async fn respond_with_token(
         &self,
         secret: Secret,
         packet: &[u8],
@@ -496,7 +491,7 @@ impl Resolver {
                 );
                 let found = Box::pin(found)
                     .await
-                    .unwrap_or(Err(crate::rpc::Error::NoLeader));
+                    .unwrap_or(Err(agent_rpc::Error::NoLeader));
                 if found.is_err()
                     && let Some(answer) = self.recursors.forward(packet, over).await
                     && Message::from_vec(&answer).is_ok_and(|answer| !answer.answers.is_empty())

@@ -15,11 +15,11 @@ use tokio_util::sync::CancellationToken;
 
 use super::server::{Transport, read};
 use super::*;
-use crate::config::testing::load_text;
-use crate::metrics::{self, Metrics};
-use crate::node::Node;
-use crate::rpc::ReadOptions;
+use agent_config::testing::load_text;
 use agent_env::Env;
+use agent_metrics::{self, Metrics};
+use agent_node::Node;
+use agent_rpc::ReadOptions;
 use agent_state::{
     AclCommand, AclGrants, AclPolicy, AclToken, Check, CheckStatus, Command, ConfigEntryCommand,
     Mesh, Node as NodeRow, Outcome, PreparedQuery, PreparedQueryCommand, Register, Service,

@@ -21,9 +21,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::call::Call;
 use super::{Server, route};
-use crate::node::Phase;
 use agent_env::BoxStream;
 use agent_env::connection_limit::refuse;
+use agent_node::Phase;
 
 /// The HTTP/2 client connection preface.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";

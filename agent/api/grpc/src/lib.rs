@@ -10,15 +10,16 @@ use futures::future::join_all;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::dns;
 use crate::mesh::ControlPlane;
-use crate::metrics::Metrics;
-use crate::node::Node;
-use crate::tls::Https;
+use agent_dns as dns;
 use agent_env::Listener;
+use agent_metrics::Metrics;
+use agent_node::Node;
+use agent_tls::Https;
 
 mod call;
 mod connection;
+mod mesh;
 mod metrics;
 mod route;
 mod services;
@@ -30,7 +31,7 @@ use metrics::Usage;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The gRPC server, for any number of listeners.
-pub(crate) struct Server {
+pub struct Server {
     node: Node,
     dns: Arc<dns::Server>,
     mesh: Arc<ControlPlane>,
@@ -40,7 +41,7 @@ pub(crate) struct Server {
 
 impl Server {
     /// Creates a server that does not listen yet.
-    pub(crate) fn new(
+    pub fn new(
         node: Node,
         dns: Arc<dns::Server>,
         metrics: Arc<Metrics>,
@@ -56,7 +57,7 @@ impl Server {
     }
 
     /// Serves the listeners until the shutdown, then waits for their connections to end.
-    pub(crate) async fn run(
+    pub async fn run(
         self: Arc<Self>,
         plaintext: Vec<Box<dyn Listener>>,
         tls: Vec<Box<dyn Listener>>,

@@ -20,8 +20,8 @@ use futures::stream::{self, BoxStream};
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
 
-use crate::metrics::Metrics;
-use crate::node::Node;
+use agent_metrics::Metrics;
+use agent_node::Node;
 use agent_xds::Encoder;
 use agent_xds::discovery::{DeltaDiscoveryRequest, DeltaDiscoveryResponse};
 use session::Session;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::metrics::{Counter, Metrics};
+use agent_metrics::{Counter, Metrics};
 
 /// Consul labels this server `external`, because it has a second, internal gRPC server for its agents.
 const LABELS: &[(&str, &str)] = &[("server_type", "external")];

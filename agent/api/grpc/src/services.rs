@@ -9,8 +9,8 @@ use futures::stream;
 use tonic::Status;
 
 use super::call::Messages;
-use crate::node::{Node, ReadOptions};
 use agent_acl::Permissions;
+use agent_node::{Node, ReadOptions};
 use agent_state::queries::{self, FromAnswer, TypedQuery};
 use agent_state::{ANONYMOUS_ACCESSOR, ANONYMOUS_SECRET};
 

@@ -4,8 +4,8 @@ use serde::Serialize;
 
 use super::error::Error;
 use super::request::Params;
-use agent_state::filter::Filter;
-use agent_state::filter::schema::Schema;
+use agent_filter::Filter;
+use agent_filter::schema::Schema;
 
 /// The request's filter expression, if it has one.
 ///

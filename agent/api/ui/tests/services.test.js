@@ -83,7 +83,7 @@ variant("a filter selects services, and never changes their health", async (cont
   await register("whole", "passing", { ID: "whole-2" });
   const proxy = { DestinationServiceName: "whole", DestinationServiceID: "whole" };
   await register("whole-proxy", "critical", { Kind: "connect-proxy", Port: 1, Proxy: proxy });
-  const manual = readFileSync(process.env.MANUAL ?? "../../docs/start/web-interface.md", "utf8");
+  const manual = readFileSync(process.env.MANUAL ?? "../../../docs/start/web-interface.md", "utf8");
   const example = /`([^`]* contains "v2")`/.exec(manual)?.[1];
   assert.ok(example);
   const page = await open(context, `dc1/services?search=${encodeURIComponent(example)}`);

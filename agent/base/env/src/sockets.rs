@@ -253,10 +253,14 @@ mod tests {
         }
     }
 
-    /// Needs IPv6, which many containers lack.
-    #[tokio::test]
-    #[ignore = "make test-all"]
-    async fn wildcard_sockets_serve_ipv6() {
-        assert_served_on_any_address(Ipv6Addr::LOCALHOST.into()).await;
+    mod nightly {
+        use super::*;
+
+        /// Needs IPv6, which many containers lack.
+        #[tokio::test]
+        #[ignore = "make test-all"]
+        async fn wildcard_sockets_serve_ipv6() {
+            assert_served_on_any_address(Ipv6Addr::LOCALHOST.into()).await;
+        }
     }
 }

@@ -1,6 +1,6 @@
 //! The configuration keys that a running agent applies on reload. Pure.
 //!
-//! `agent/config/src/reload.rs` applies these keys, and a test compares that code with this list. The operator does not restart
+//! `agent/host/config/src/reload.rs` applies these keys, and a test compares that code with this list. The operator does not restart
 //! agents when only reloadable keys change.
 
 /// The paths of the reloadable keys, sorted bytewise. The path of a block covers all keys in that block.

@@ -7,7 +7,7 @@ use crate::api::{ApiFlags, ServerFlags};
 use crate::config::{find, write_if_unchanged};
 use crate::{CommandResult, Failure, Io};
 use agent_client::{Client, api};
-use agent_state::entries::Kind;
+use agent_entries::Kind;
 
 /// Exposes a service of the mesh on a port of an ingress gateway: updates the gateway's config entry, and creates an
 /// intention that allows the gateway to connect.

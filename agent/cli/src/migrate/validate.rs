@@ -4,8 +4,8 @@ use serde_json::Value;
 
 use agent_acl::Rules;
 use agent_acl::login::AuthMethodConfig;
+use agent_entries as entries;
 use agent_migrate::Kind;
-use agent_state::entries;
 
 /// Why the new cluster would reject an object, regardless of its current contents.
 pub(super) fn refusal(kind: Kind, object: &Value) -> Option<String> {

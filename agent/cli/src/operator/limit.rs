@@ -11,8 +11,8 @@ use crate::config::{find, write_if_unchanged};
 use crate::help::CONNECTION;
 use crate::{CommandResult, Failure, Io, flags, table};
 use agent_client::{Client, api};
-use agent_state::entries::Kind;
-use agent_state::entries::rate_limit::NAME;
+use agent_entries::Kind;
+use agent_entries::rate_limit::NAME;
 
 /// Limits the requests that each server accepts from one token or address, or lists such limits. 'agent top' shows who
 /// sends the most. Needs operator:write.

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::api::{ApiFlags, ServerFlags};
 use crate::{CommandResult, Failure, Io, table};
 use agent_client::api;
-use agent_state::entries::Kind;
+use agent_entries::Kind;
 
 const UNREADABLE: &str = "Error reading config entry exported-services/default";
 

@@ -14,10 +14,10 @@ use super::invocation::consul_pid;
 use super::unit::Unit;
 use super::{Step, ensure, swapped};
 use crate::{Failure, Io, validate};
-use agent_data_dir::takeover::progress::{self, Greeting, Seen};
-use agent_data_dir::takeover::{self, plan};
 use agent_env::Env;
 use agent_local::consul_files::Registrations;
+use agent_takeover::progress::{self, Greeting, Seen};
+use agent_takeover::{self as takeover, plan};
 
 /// Interval at which an armed client polls the servers before the swap begins.
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);

@@ -14,10 +14,11 @@ use super::unit::Unit;
 use super::{Step, copy, ensure, fallback, names, with_next};
 use crate::{Failure, Io};
 use agent_client::archive::{self, About};
-use agent_data_dir::takeover::plan::{self, blocks_quorum};
-use agent_data_dir::takeover::progress::Seen;
-use agent_data_dir::{self as data_dir, takeover};
+use agent_data_dir as data_dir;
 use agent_env::write_atomic;
+use agent_takeover as takeover;
+use agent_takeover::plan::{self, blocks_quorum};
+use agent_takeover::progress::Seen;
 
 /// How long a server waits for a majority of the servers to cancel too, if it may hold writes of the new cluster.
 const MAJORITY_TIME_MAX: Duration = Duration::from_secs(10);

@@ -12,7 +12,7 @@ use crate::Failure;
 use agent_client::api;
 use agent_client::api::session::{NewSession, Session};
 use agent_client::{Client, KvPut};
-use agent_data_dir::takeover::plan::{Plan, Server};
+use agent_takeover::plan::{Plan, Server};
 
 const PREFIX: &str = "consulcluster-takeover/";
 

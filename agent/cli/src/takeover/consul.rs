@@ -18,8 +18,8 @@ use agent_client::api::{self, Request};
 use agent_client::archive::ARCHIVE_BYTES_MAX;
 use agent_client::{Client, MemberStatus};
 use agent_data_dir::consul_snapshot::{self, ConsulSnapshot};
-use agent_data_dir::takeover::plan::{Plan, Server};
-use agent_data_dir::takeover::{self, FORMER};
+use agent_takeover::plan::{Plan, Server};
+use agent_takeover::{self as takeover, FORMER};
 
 /// Timeout for downloading a snapshot.
 const SNAPSHOT_TIME_MAX: Duration = Duration::from_secs(600);

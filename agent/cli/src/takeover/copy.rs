@@ -15,9 +15,9 @@ use super::{Step, ensure, names, with_next};
 use crate::{Failure, Io, migrate};
 use agent_client::archive::ARCHIVE_BYTES_MAX;
 use agent_client::{Client, MemberStatus, api};
-use agent_data_dir::takeover::plan::{self, Plan};
-use agent_data_dir::takeover::progress::Seen;
 use agent_env::bounded_file;
+use agent_takeover::plan::{self, Plan};
+use agent_takeover::progress::Seen;
 
 /// Starts Consul, and waits until it has all writes. One of the servers copies them.
 pub(super) async fn complete(

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use agent_data_dir::takeover::plan::blocks_quorum;
 use agent_raft::RaftId;
+use agent_takeover::plan::blocks_quorum;
 
 /// A server's state at the time when it left the new cluster. After reporting, the server never votes in that cluster again with
 /// this Raft ID.

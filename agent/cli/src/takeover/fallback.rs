@@ -14,8 +14,8 @@ use super::host::{Host, Record, SOCKET};
 use super::{Step, ensure};
 use crate::Failure;
 use agent_client::api;
-use agent_data_dir::takeover::consul_raft::ConsulRaft;
-use agent_data_dir::takeover::{self, FORMER};
+use agent_takeover::consul_raft::ConsulRaft;
+use agent_takeover::{self as takeover, FORMER};
 use agent_types::version::PRODUCT;
 
 /// Maximum length of the HTTP socket's path. Linux allows 107 bytes, and the path of the HTTPS socket is one byte longer.

@@ -24,9 +24,9 @@ use super::unit::{Start, Unit};
 use crate::Failure;
 use agent_client::Client;
 use agent_config::Config;
-use agent_data_dir::takeover::plan::{self, Plan, Server};
-use agent_data_dir::takeover::progress::{self, Seen};
 use agent_env::{Env, FileLock, RealDisk, bounded_file, write_atomic};
+use agent_takeover::plan::{self, Plan, Server};
+use agent_takeover::progress::{self, Seen};
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 

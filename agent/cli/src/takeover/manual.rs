@@ -9,10 +9,10 @@ use super::consul::Consul;
 use super::{UndoFlags, with_next};
 use crate::{CommandResult, Failure, Io, flags};
 use agent_data_dir as data_dir;
-use agent_data_dir::takeover::consul_raft::ConsulRaft;
-use agent_data_dir::takeover::plan::{self, Fence, Plan};
-use agent_data_dir::takeover::{self, CANCEL, FORMER, probe};
 use agent_env::Env;
+use agent_takeover::consul_raft::ConsulRaft;
+use agent_takeover::plan::{self, Fence, Plan};
+use agent_takeover::{self as takeover, CANCEL, FORMER, probe};
 
 /// Maximum number of attempts to take a snapshot that contains all writes. Writes may still be in flight during the first
 /// attempt.

@@ -6,9 +6,9 @@ use super::invocation::own_binary;
 use super::manual::give_to_owner;
 use super::{PrepareFlags, ensure, rehearsal, swapped};
 use crate::{Failure, Io, flags};
-use agent_data_dir::takeover::plan::{self, Plan};
 use agent_env::Env;
 use agent_local::consul_files::Registrations;
+use agent_takeover::plan::{self, Plan};
 use agent_types::escape;
 
 pub(super) async fn prepare(

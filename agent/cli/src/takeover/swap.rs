@@ -14,10 +14,10 @@ use super::invocation::own_binary;
 use super::{Step, arm, back, ensure, manual, names, rehearsal, swapped, with_next};
 use crate::Failure;
 use agent_client::Client;
-use agent_data_dir::takeover::plan::{self, Fence, Plan};
-use agent_data_dir::takeover::progress::{self, Greeting, Seen};
-use agent_data_dir::takeover::{self, probe};
 use agent_local::consul_files::Registrations;
+use agent_takeover::plan::{self, Fence, Plan};
+use agent_takeover::progress::{self, Greeting, Seen};
+use agent_takeover::{self as takeover, probe};
 use agent_types::escape;
 
 /// How long the command waits for the armed clients before it lists those that have not joined.

@@ -35,8 +35,8 @@ fn validate_shows_certificate_expiry_dates() {
 #[test]
 fn ca_created_by_consul_can_issue_certificates() {
     let authority = issue::Pair {
-        cert: include_str!("../../../ca/src/tests/own-ca.pem").into(),
-        key: include_str!("../../../ca/src/tests/own-ca.key").into(),
+        cert: include_str!("../../../data/ca/src/tests/own-ca.pem").into(),
+        key: include_str!("../../../data/ca/src/tests/own-ca.key").into(),
     };
     assert_eq!(issue::has_own_key(&authority), Ok(true));
     let names = issue::Names {

@@ -72,6 +72,7 @@ fn given((flag, has_value): &(String, bool), digit: u8) -> String {
 }
 
 #[test]
+#[ignore = "make test-e2e"]
 fn subcommand_applies_its_own_flags_and_warns_about_flags_of_sibling_commands() {
     let of_all_commands = flags_of("catalog datacenters");
     for (group, needed) in GROUPS {
@@ -257,6 +258,7 @@ fn every_command_with_its_own_flags_is_listed_in_the_flag_test_tables() {
 }
 
 #[test]
+#[ignore = "make test-e2e"]
 fn every_flag_of_a_standalone_command_has_an_effect_or_causes_a_warning() {
     let of_all_commands = flags_of("info");
     for &(command, needed, arguments, answer) in COMMANDS {

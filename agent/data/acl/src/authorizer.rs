@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 
 use super::{Access, Resource, Rules};
-use agent_state::name::fold;
+use agent_entries::name::fold;
 use agent_types::key::{has_extra_slashes, without_extra_slashes};
 
 /// The default policy, for resources that no rule matches. The stricter policy compares as greater.

@@ -9,7 +9,7 @@ use super::{
     Access, Denied, Permissions, ResolvedToken, Resource, RowUses, UnfilteredOutcome,
     config_entry_permissions,
 };
-use agent_state::entries::{ConfigEntry, intentions};
+use agent_entries::{ConfigEntry, intentions};
 use agent_state::{
     AclCommand, CatalogVerb, Command, ConfigEntryCommand, Deregister, KvCommand, KvOp, KvRead,
     Outcome, PreparedQueryCommand, RevisedTable, RevisionCommand, RowVersion, Scope, Session,

@@ -1,7 +1,7 @@
 //! The permissions that reading and writing config entries needs, by kind.
 
 use super::{Access, Denied, ResolvedToken, Resource};
-use agent_state::entries::Kind;
+use agent_entries::Kind;
 
 /// The rules that apply to a kind of config entry.
 enum EntryScope {

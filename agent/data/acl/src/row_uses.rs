@@ -11,8 +11,8 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::reserved_for;
-use agent_state::entries::intentions;
-use agent_state::name::fold;
+use agent_entries::intentions;
+use agent_entries::name::fold;
 use agent_state::{
     CatalogVerb, Check, Command, ConfigEntryCommand, Deregister, Node, PreparedQueryCommand,
     RestoreCommand, RevisedTable, RevisionCommand, Service, Store, TxnOp, Undo,

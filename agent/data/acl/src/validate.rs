@@ -4,7 +4,7 @@ use super::login::{
     AuthMethodConfig, ConfigError, Interpolation, InterpolationError, RuleError, check_selector,
 };
 use super::{Invalid, Rules, is_name, template, templates};
-use agent_state::filter::schema::Schema;
+use agent_filter::schema::Schema;
 use agent_state::{AclBindingRule, AclCommand, AclGrants, AclMethod, AclPolicy, AclRole, AclToken};
 
 /// Maximum length of a policy name. Source: Consul.

@@ -114,7 +114,7 @@ mod tests {
         let wrapped = Bytes::from(wrap(&About::new(1, 2, 3, 4), &pieces).unwrap());
         assert_eq!(unwrap_own(&wrapped, 1 << 30).unwrap(), "abc");
         assert!(unwrap_own(&wrapped.slice(..wrapped.len() - 9), 1 << 30).is_err());
-        let of_consul = include_bytes!("../../../tests/consul-snapshots/with-acls.snap");
+        let of_consul = include_bytes!("../../../../tests/consul-snapshots/with-acls.snap");
         for other in [Bytes::from_static(of_consul), Bytes::from("CCSTATE\n")] {
             assert_eq!(unwrap_own(&other, 1 << 30).unwrap(), other);
         }

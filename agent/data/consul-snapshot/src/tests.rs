@@ -12,8 +12,8 @@ use agent_state::{
     Behavior, CheckStatus, ConfigEntry, ImportedRows, KvEntry, NodeInfo, Service, Store,
 };
 
-const WITH_ACLS: &[u8] = include_bytes!("../../../tests/consul-snapshots/with-acls.snap");
-const WITHOUT_ACLS: &[u8] = include_bytes!("../../../tests/consul-snapshots/without-acls.snap");
+const WITH_ACLS: &[u8] = include_bytes!("../../../../tests/consul-snapshots/with-acls.snap");
+const WITHOUT_ACLS: &[u8] = include_bytes!("../../../../tests/consul-snapshots/without-acls.snap");
 
 fn rows(archive: &[u8]) -> ImportedRows {
     convert(archive).expect("readable").rows

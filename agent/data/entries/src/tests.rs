@@ -400,6 +400,7 @@ fn with_other_part(value: &mut Value, mut at: usize, other: Value) {
 proptest! {
     /// No function that derives values from entries panics on any accepted entry.
     #[test]
+    #[ignore = "make test-e2e"]
     fn computing_chains_and_gateways_from_mutated_entries_never_panics(
         changes in proptest::collection::vec((0..20_usize, any::<u32>(), trees()), 0..12),
     ) {

@@ -9,6 +9,4 @@ pub mod queries;
 mod store;
 pub mod views;
 
-pub use agent_entries::{self as entries, name};
-pub use agent_filter as filter;
 pub use store::*;

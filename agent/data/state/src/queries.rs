@@ -11,9 +11,6 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-use crate::entries::chain::ChainRequest;
-use crate::entries::gateways::GatewayService;
-use crate::entries::intentions::{Decision, End};
 use crate::topology::TopologyRequest;
 use crate::{
     AclBindingRule, AclMethod, AclPolicy, AclQuery, AclRole, AclToken, Autopilot, CaConfig,
@@ -23,6 +20,9 @@ use crate::{
     ServiceGroup, ServiceHealth, ServiceNode, ServiceTopology, ServicesOfNode, Session, Store,
     TokenFilter, TxnError, TxnOp, TxnResult, UndoPlan, UndoTarget, VirtualIp,
 };
+use agent_entries::chain::ChainRequest;
+use agent_entries::gateways::GatewayService;
+use agent_entries::intentions::{Decision, End};
 
 mod results;
 #[cfg(test)]

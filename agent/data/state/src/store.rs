@@ -59,13 +59,13 @@ mod writes;
 #[cfg(test)]
 mod tests;
 
-pub use crate::entries::ConfigEntry;
-use crate::entries::EntrySet;
 pub use acl::{
     ANONYMOUS_ACCESSOR, ANONYMOUS_SECRET, Acl, AclAnswer, AclBindingRule, AclCommand, AclGrants,
     AclMethod, AclNames, AclPolicy, AclQuery, AclRole, AclToken, GLOBAL_MANAGEMENT,
     GLOBAL_READ_ONLY, NodeIdentity, ServiceIdentity, TemplatedPolicy, TokenFilter,
 };
+pub use agent_entries::ConfigEntry;
+use agent_entries::EntrySet;
 pub use autopilot::Autopilot;
 pub use ca::{CaCommand, CaConfig, CaRoot, CaRoots, HIDDEN};
 pub use canonical::{ACL_TABLE, CANONICAL_VERSION};

@@ -4,8 +4,8 @@ use serde_json::{Value, json};
 
 use crate::parts::log_format;
 use crate::values::non_empty;
-use agent_state::entries::lenient;
-use agent_state::entries::model::AccessLogs;
+use agent_entries::lenient;
+use agent_entries::model::AccessLogs;
 
 /// Why the access logger cannot be built.
 #[derive(Debug, thiserror::Error)]

@@ -14,9 +14,9 @@ use crate::parts::tls_settings::Tls;
 use crate::proxies;
 use crate::registration::{Proxy, Settings};
 use crate::subsets::Subsets;
-use agent_state::entries::Kind::{ApiGateway, IngressGateway, TerminatingGateway};
-use agent_state::entries::model::{ExposedPath, Mesh};
-use agent_state::entries::{central_config, chain};
+use agent_entries::Kind::{ApiGateway, IngressGateway, TerminatingGateway};
+use agent_entries::model::{ExposedPath, Mesh};
+use agent_entries::{central_config, chain};
 use agent_state::{Service, topology};
 
 /// The settings of the serving agent that affect a proxy's configuration.

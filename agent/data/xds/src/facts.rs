@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::instances::{Instances, Selection};
+use agent_entries::chain::{Chain, ChainRequest};
+use agent_entries::gateways::GatewayService;
+use agent_entries::model::ServiceIntentions;
+use agent_entries::{ConfigEntry, EntryLookup, Kind, OfKind};
 use agent_state::ServiceGroup;
-use agent_state::entries::chain::{Chain, ChainRequest};
-use agent_state::entries::gateways::GatewayService;
-use agent_state::entries::model::ServiceIntentions;
-use agent_state::entries::{ConfigEntry, EntryLookup, Kind, OfKind};
 
 /// A query for part of the state. Its result is a [`Fact`].
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

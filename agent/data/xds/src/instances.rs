@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use crate::registration::Proxy;
-use agent_state::entries::Kind;
+use agent_entries::Kind;
 use agent_state::{CheckStatus, ServiceHealth};
 
 /// The tagged address under which consul-k8s registers the ClusterIP of a Service.

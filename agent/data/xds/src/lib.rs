@@ -27,7 +27,7 @@ mod stream;
 #[cfg(test)]
 mod tests;
 
-pub use agent_state::entries::model::ExposedPath;
+pub use agent_entries::model::ExposedPath;
 pub use assignment::Assignment;
 pub use config::{Agent, Built, Config, identity};
 pub use encode::{Encoder, Error, Kind, Resource};

@@ -10,7 +10,7 @@ mod transparent;
 mod upstreams;
 
 use crate::config::Builder;
-use agent_state::entries::Kind;
+use agent_entries::Kind;
 
 /// Adds all resources of a proxy. Returns `None` if something essential is missing, so that the proxy must keep its current
 /// configuration.

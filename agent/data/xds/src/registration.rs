@@ -9,8 +9,8 @@ use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
 use crate::values;
-use agent_state::entries::lenient::{self, optional};
-use agent_state::entries::model::{
+use agent_entries::lenient::{self, optional};
+use agent_entries::model::{
     AccessLogs, Block, Expose, Extension, Limits, Map, MeshGateway, PassiveHealthCheck,
     TransparentProxy,
 };
@@ -217,7 +217,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use agent_state::entries::model::Nanos;
+    use agent_entries::model::Nanos;
 
     fn settings(config: Value) -> Settings {
         Proxy::read(json!({"Config": config})).config

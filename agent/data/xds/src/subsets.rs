@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::config::Builder;
-use agent_state::entries::model::{ServiceResolver, Subset};
+use agent_entries::model::{ServiceResolver, Subset};
 
 /// How long a gateway serves a removed subset. Calling proxies normally catch up within a second.
 const GRACE_PERIOD: Duration = Duration::from_secs(15);

@@ -14,11 +14,12 @@ use serde_json::{Value, json};
 
 use crate::fields::Fields as _;
 use crate::*;
-use agent_state::entries::chain::{self, Chain};
-use agent_state::entries::gateways::{self, RegisteredService};
-use agent_state::entries::model::ServiceDefaults;
-use agent_state::entries::{ConfigEntry, EntrySet, Kind as EntryKind};
-use agent_state::{Check, CheckStatus, Mesh, Node, Service, ServiceGroup, ServiceHealth, entries};
+use agent_entries as entries;
+use agent_entries::chain::{self, Chain};
+use agent_entries::gateways::{self, RegisteredService};
+use agent_entries::model::ServiceDefaults;
+use agent_entries::{ConfigEntry, EntrySet, Kind as EntryKind};
+use agent_state::{Check, CheckStatus, Mesh, Node, Service, ServiceGroup, ServiceHealth};
 
 const TRUST_DOMAIN: &str = "td.consul";
 

@@ -3,7 +3,7 @@
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-use agent_state::entries::model::Timeout;
+use agent_entries::model::Timeout;
 
 /// A string, unless it is empty, which counts as unset.
 pub(crate) fn non_empty(text: &str) -> Option<&str> {

@@ -6,7 +6,7 @@ mod place;
 mod unknown;
 mod unsupported;
 
-use agent_state::entries::{ConfigEntry, Entry};
+use agent_entries::{ConfigEntry, Entry};
 
 /// Returns a warning for each field of an entry that proxies do not apply.
 pub fn entry_warnings(entry: &ConfigEntry) -> Vec<String> {
@@ -62,7 +62,7 @@ mod tests {
 
     use super::unsupported::{ENTERPRISE, PEER_TARGET};
     use super::*;
-    use agent_state::entries;
+    use agent_entries as entries;
 
     fn warnings(entry: Value) -> Vec<String> {
         entry_warnings(&entries::read(entry).unwrap())

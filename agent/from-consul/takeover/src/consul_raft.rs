@@ -8,7 +8,7 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use super::{Error, failed};
-use crate::RAFT;
+use agent_data_dir::RAFT;
 use agent_env::FileLock;
 
 /// The BoltDB file of Consul's `boltdb` log store, which also contains the log. Consul uses this store if the file exists.

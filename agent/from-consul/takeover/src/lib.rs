@@ -18,8 +18,8 @@ use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 
-use crate::RAFT;
 use agent_config::Config;
+use agent_data_dir::RAFT;
 use agent_env::{Env, bounded_file};
 use agent_local::consul_files::{self, REGISTRATIONS, Registrations};
 use plan::Plan;
@@ -154,8 +154,9 @@ pub fn undo(env: &Env, directory: &Path) -> Result<Option<PathBuf>, Error> {
     let mut aside = None;
     if has_former_raft(directory) {
         put_aside(env, directory, &directory.join(LAST_SEEN))?;
-        if crate::has_raft(directory) {
-            let moved = crate::move_raft_aside(directory, &env.clock.unix_ms().to_string());
+        if agent_data_dir::has_raft(directory) {
+            let moved =
+                agent_data_dir::move_raft_aside(directory, &env.clock.unix_ms().to_string());
             aside = Some(moved.map_err(failed("move the Raft data in", directory))?);
         }
         rename(env, &former.join(RAFT), &directory.join(RAFT))?;
@@ -190,7 +191,7 @@ pub fn undo_client(env: &Env, directory: &Path) -> Result<(), Error> {
 /// Whether the log of a stopped server may contain an entry from an elected leader. If the new cluster has acknowledged any
 /// write, this is true on a majority of the servers.
 pub async fn may_have_writes(env: &Env, directory: &Path) -> bool {
-    let last = crate::clone::last_entry(env, directory).await;
+    let last = agent_data_dir::clone::last_entry(env, directory).await;
     !last.is_ok_and(|last| last.is_none_or(|last| last.term <= FOUNDING_TERM))
 }
 
@@ -283,7 +284,7 @@ fn create_former(directory: &Path) -> Result<PathBuf, Error> {
 }
 
 fn rename(env: &Env, from: &Path, to: &Path) -> Result<(), Error> {
-    crate::clone::rename(env, from, to).map_err(failed("move", from))
+    agent_data_dir::clone::rename(env, from, to).map_err(failed("move", from))
 }
 
 fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Error + use<> {

@@ -8,9 +8,9 @@ use std::path::Path;
 use super::consul_raft::{BOLT_DB, ConsulRaft};
 use super::plan::{self, Fence, Plan};
 use super::{Error, FORMER, awaited, failed, has_former_raft, probe, rename};
-use crate::RAFT;
-use crate::consul_snapshot;
 use agent_config::Config;
+use agent_data_dir::RAFT;
+use agent_data_dir::consul_snapshot;
 use agent_env::Env;
 use agent_state::{Command, Outcome, RestoreCommand, Stamped, Store};
 
@@ -29,7 +29,7 @@ pub(super) fn pending_plan(env: &Env, directory: &Path) -> Result<Option<Plan>, 
         return Ok(None);
     }
     match Plan::read(directory)? {
-        None if crate::cluster(directory).is_some() => {
+        None if agent_data_dir::cluster(directory).is_some() => {
             tracing::warn!(
                 target: "agent",
                 "{} also has the Raft data of a Consul server, which is not used: docs/start/migration.md shows how to bring data over",

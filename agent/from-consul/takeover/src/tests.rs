@@ -90,7 +90,7 @@ async fn server_without_a_takeover_plan_starts_only_if_it_already_has_its_own_cl
     assert!(!host.path().join(FORMER).exists());
     agent_raft::clone::write_empty(&Env::real(), &host.path().join(RAFT), Uuid::max()).unwrap();
     host.start().await.unwrap();
-    assert_eq!(crate::cluster(host.path()), Some(Uuid::max()));
+    assert_eq!(agent_data_dir::cluster(host.path()), Some(Uuid::max()));
 }
 
 #[tokio::test]
@@ -114,7 +114,7 @@ async fn follower_starts_only_if_consul_has_stopped_in_the_prepared_term() {
     // A crash between the two renames.
     fs::rename(host.path().join(RAFT), host.path().join(server::UNFINISHED)).unwrap();
     host.start().await.unwrap();
-    assert_eq!(crate::cluster(host.path()), Some(plan.cluster()));
+    assert_eq!(agent_data_dir::cluster(host.path()), Some(plan.cluster()));
 
     host.write(LAST_SEEN, r#"{"last_seen_unix": 1}"#);
     undo(&Env::real(), host.path()).unwrap();
@@ -149,9 +149,13 @@ async fn single_server_starts_only_if_its_log_is_unchanged_since_the_snapshot() 
     host.write("raft/raft.db", sample(7, 4));
     host.start().await.unwrap();
     assert!(!may_have_writes(&Env::real(), host.path()).await);
-    let last = crate::clone::last_entry(&Env::real(), host.path()).await;
+    let last = agent_data_dir::clone::last_entry(&Env::real(), host.path()).await;
     assert!(
-        last.unwrap().unwrap().index > crate::consul_snapshot::read(SNAPSHOT).unwrap().about.index
+        last.unwrap().unwrap().index
+            > agent_data_dir::consul_snapshot::read(SNAPSHOT)
+                .unwrap()
+                .about
+                .index
     );
 }
 

@@ -119,7 +119,7 @@ mod tests {
 
     #[test]
     fn user_provided_root_is_refused_in_a_secondary_datacenter() {
-        let key = include_str!("../../ca/src/tests/own-ca.key").replace('\n', "\\n");
+        let key = include_str!("../../../data/ca/src/tests/own-ca.key").replace('\n', "\\n");
         let block = format!("connect {{ ca_config {{ private_key = \"{key}\" }} }}");
         assert!(loaded(&block).is_ok());
         let refused = loaded(&format!("{block} primary_datacenter = \"dc9\""));

@@ -1,7 +1,7 @@
 //! `config_entries.bootstrap`: config entries in configuration files, which the first leader writes.
 
+use agent_entries as entries;
 use agent_state::ConfigEntry;
-use agent_state::entries;
 use agent_types::document::{self, Node, Position, TreeError, Value};
 
 const BLOCK: &str = "config_entries";

@@ -159,7 +159,7 @@ mod tests {
     use super::*;
     use agent_consul_snapshot::convert;
 
-    const WITH_ACLS: &[u8] = include_bytes!("../../../tests/consul-snapshots/with-acls.snap");
+    const WITH_ACLS: &[u8] = include_bytes!("../../../../tests/consul-snapshots/with-acls.snap");
 
     #[test]
     fn consul_snapshot_with_acls_and_a_ca_converts_without_unusable_items() {
@@ -202,7 +202,7 @@ mod tests {
         snapshot.add_initial_token(token(known));
         assert_eq!(snapshot.store.acl().token_of(known), Some(before));
 
-        let file = include_bytes!("../../../tests/consul-snapshots/without-acls.snap");
+        let file = include_bytes!("../../../../tests/consul-snapshots/without-acls.snap");
         let mut snapshot = read(file).expect("readable");
         snapshot.add_initial_token(token("initial"));
         assert!(snapshot.store.acl().is_empty());

@@ -5,7 +5,6 @@ pub mod consul_snapshot;
 pub mod damaged;
 mod lock;
 pub mod raft_snapshot;
-pub mod takeover;
 
 use std::fs;
 use std::io;

@@ -27,12 +27,12 @@ use super::peers::{Policy, StableLearners, View};
 use super::session_timers::SessionTimers;
 use super::timings::{Timings, Work};
 use agent_config::Connect;
-use agent_data_dir::takeover::awaited::is_awaited;
 use agent_env::Env;
 use agent_gossip::{self, Event, Gossip, Member};
 use agent_raft::SharedStore;
 use agent_raft::{self, Consensus, Status};
 use agent_state::{Autopilot, Command, ConfigEntry, Feature, Outcome, Stamped};
+use agent_takeover::awaited::is_awaited;
 use server_change::ServerChange;
 
 mod server_change;

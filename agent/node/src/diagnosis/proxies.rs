@@ -1,9 +1,9 @@
 //! Proxies that are cut off, reject their configuration, or lack a permission.
 
 use super::list;
+use agent_entries::Kind as EntryKind;
 use agent_rpc::{ProxyState, ProxyStatus};
 use agent_state::ANONYMOUS_ACCESSOR;
-use agent_state::entries::Kind as EntryKind;
 use agent_state::topology::CONNECT_PROXY;
 use agent_types::diagnosis::{Kind, Problem, Severity, Step};
 

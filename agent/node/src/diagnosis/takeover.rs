@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::list;
 use crate::ClusterObservations;
-use agent_data_dir::takeover::{CANCEL, awaited};
+use agent_takeover::{CANCEL, awaited};
 use agent_types::diagnosis::{Kind, Problem, Severity, Step};
 
 /// Returns a problem if this server has replaced a Consul follower, and has no data yet.

@@ -17,7 +17,6 @@ use crate::{
 use agent_acl::Permissions;
 use agent_ca::user_provided_validity;
 use agent_client::tls::pem::Validity;
-use agent_data_dir::takeover;
 use agent_env::PendingCall;
 use agent_gossip::{Member, Status};
 use agent_leader::all_servers_support;
@@ -27,6 +26,7 @@ use agent_local::SyncReport;
 use agent_rpc::{ProxyStatus, ReplicationProblems, ServerStatus, StateUsage, call};
 use agent_state::queries::{self, FromAnswer, TypedQuery};
 use agent_state::{CaRoot, Check, HistoryEntry};
+use agent_takeover as takeover;
 use agent_tls::expiry::CertificateFile;
 use agent_types::access::Access;
 use agent_types::alarm::Alarm;

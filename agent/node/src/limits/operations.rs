@@ -2,8 +2,8 @@
 //! a new command, query or request does not compile until it is classified here.
 
 use agent_acl::login::OidcRequest;
+use agent_entries::Kind as EntryKind;
 use agent_rpc::Request;
-use agent_state::entries::Kind as EntryKind;
 use agent_state::{
     AclCommand, AclQuery, Command, ConfigEntryCommand, GraphQuery, Mergeable, Query, Stamped,
     Store, VirtualIpCommand,

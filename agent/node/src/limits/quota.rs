@@ -15,8 +15,8 @@ use super::reserve::{PendingWrite, Reserve};
 use crate::{Caller, Error, Gauge, Server};
 use agent_acl::Resource;
 use agent_config::Quota;
+use agent_entries::{ConfigEntry, Kind, rate_limit};
 use agent_rpc::StateUsage;
-use agent_state::entries::{ConfigEntry, Kind, rate_limit};
 use agent_state::{Stamped, Store};
 
 /// Memory that a server needs without any state: the log's cache, connections and requests.

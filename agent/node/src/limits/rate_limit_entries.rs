@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use crate::limits::operation_name;
 use crate::{Limiter, Server};
-use agent_state::entries::Kind;
-use agent_state::entries::rate_limit::{NAME, RateLimit, client_rates};
-use agent_state::entries::source_limit::source_limits;
+use agent_entries::Kind;
+use agent_entries::rate_limit::{NAME, RateLimit, client_rates};
+use agent_entries::source_limit::source_limits;
 use agent_state::{ConfigEntry, queries};
 
 /// Updates this server's rate limits whenever the config entries change.

@@ -17,9 +17,9 @@ use super::source_rates::SourceRates;
 use crate::Error;
 use crate::limits::{Bucket, Operation, ServerRate, operation_name};
 use agent_config::{self as config, CallLimit, Config, RequestLimits, RequestMode};
+use agent_entries::rate_limit::{LimitedClient, RateLimit};
+use agent_entries::source_limit::SourceLimit;
 use agent_metrics::{Counter, Metrics};
-use agent_state::entries::rate_limit::{LimitedClient, RateLimit};
-use agent_state::entries::source_limit::SourceLimit;
 
 /// Maximum number of log lines per second about requests over a limit. Further requests are only counted, so that a flood does
 /// not fill the log. Consul buffers the same number for a slow log writer.

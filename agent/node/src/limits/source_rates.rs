@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::limits::{Bucket, Operation, ServerRate};
-use agent_state::entries::source_limit::SourceLimit;
+use agent_entries::source_limit::SourceLimit;
 
 /// Idle buckets, which have refilled completely, are removed only once there are at least this many buckets.
 const BUCKETS_MIN: usize = 1024;

@@ -11,13 +11,14 @@ use super::{WAIT_MAX, key};
 use crate::{Caller, Consistency, Error, ReadOptions, Route, Server};
 use agent_ca::intermediate_validity;
 use agent_config::AclReplication;
+use agent_entries as entries;
 use agent_gossip::affiliation::{cluster_of, restored_from};
 use agent_gossip::{Member, Status};
 use agent_rpc::ReplicationProblem;
 use agent_state::queries::{self, AclRow, AclRows, FromAnswer, TypedQuery};
 use agent_state::{
     ANONYMOUS_ACCESSOR, AclToken, Command, ConfigEntry, Feature, GLOBAL_MANAGEMENT,
-    GLOBAL_READ_ONLY, PrimaryLineage, Store, TokenFilter, entries,
+    GLOBAL_READ_ONLY, PrimaryLineage, Store, TokenFilter,
 };
 
 /// Maximum number of cluster IDs in the primary's lineage. Each rebuild of the primary adds one.

@@ -1,7 +1,7 @@
 //! Answers the queries that servers of 0.7.0 refuse, from broader queries that they know.
 
 use crate::{Error, Reply};
-use agent_state::entries::Kind;
+use agent_entries::Kind;
 use agent_state::{GraphQuery, NodeInfo, Query};
 
 /// The query to send if a server refuses this one; `None` for a query that all servers know.

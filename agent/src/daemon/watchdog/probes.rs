@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::verdict::Part;
-use crate::node::{Node, VitalTask};
 use agent_env::EventLoop;
+use agent_node::{Node, VitalTask};
 
 /// The unanswered probes: at most one for each event loop or task.
 #[derive(Default)]

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use crate::node::VitalTask;
 use agent_env::{DiskActivity, RunState, ThreadId, ThreadState};
+use agent_node::VitalTask;
 
 /// Time between two observations.
 pub(super) const INTERVAL: Duration = Duration::from_secs(1);

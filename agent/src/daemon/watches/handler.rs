@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::http;
-use crate::config::{Watch, WatchHandler};
+use agent_config::{Watch, WatchHandler};
 use agent_env::Env;
 use agent_env::process_group::{ProcessGroup, separate};
 use agent_types::duration::GoDuration;

@@ -9,9 +9,9 @@ use hyper::header::{CONTENT_TYPE, HeaderValue};
 use tokio::time::timeout;
 
 use super::handler::HandlerError;
-use crate::config::HttpHandler;
 use agent_client::fetch::{Fetch, parse_url};
 use agent_client::tls::ClientTls;
+use agent_config::HttpHandler;
 use agent_env::Env;
 use agent_types::duration::GoDuration;
 

@@ -14,8 +14,8 @@ use tokio::time::Instant;
 
 use super::handler::run_command;
 use super::*;
-use crate::config::{HttpHandler, WatchHandler};
-use crate::watch::Target;
+use agent_config::watch::Target;
+use agent_config::{HttpHandler, WatchHandler};
 use agent_env::{BoxStream, Datagrams, Listener, RealNet, SeededRandom};
 use agent_testing::ScriptedServer;
 use agent_types::Secret;

@@ -3,9 +3,9 @@
 use std::net::IpAddr;
 
 use super::{Lookup, Reader};
-use crate::dns::answer::{Content, RecordBuilder};
-use crate::prepared::{self, Authority, Outcome, near};
-use crate::rpc::{self, Reply};
+use crate::answer::{Content, RecordBuilder};
+use agent_node::prepared::{self, Authority, Outcome, near};
+use agent_rpc::{self, Reply};
 use agent_state::Query;
 use agent_types::Secret;
 

@@ -3,11 +3,11 @@
 use std::borrow::Cow;
 
 use super::Lookup;
-use crate::dns::answer::Basis;
-use crate::node::CacheControl;
-use crate::node::prepared::AgentGrant;
-use crate::rpc::{Consistency, Error, ReadOptions, Reply};
+use crate::answer::Basis;
+use agent_node::CacheControl;
+use agent_node::prepared::AgentGrant;
 use agent_node::translate;
+use agent_rpc::{Consistency, Error, ReadOptions, Reply};
 use agent_state::Query;
 use agent_state::queries::{FromAnswer, TypedQuery};
 use agent_types::Secret;

@@ -36,7 +36,7 @@ async fn mesh_lookups_return_the_address_of_the_sidecar_or_gateway_or_the_virtua
         json!({"Kind": "api-gateway", "Name": "edge", "Listeners": [{"Name": "l", "Port": 80, "Protocol": "tcp"}]}),
         json!({"Kind": "tcp-route", "Name": "r", "Parents": [{"Name": "edge"}], "Services": [{"Name": "web"}]}),
     ] {
-        let entry = Box::new(agent_state::entries::read(entry).unwrap());
+        let entry = Box::new(agent_entries::read(entry).unwrap());
         dns.apply(Command::Entry(ConfigEntryCommand::Set { entry, cas: None }))
             .await;
     }

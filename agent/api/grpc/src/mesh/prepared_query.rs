@@ -7,9 +7,9 @@ use futures::future::select_all;
 use tokio::time::timeout;
 
 use super::read::Visibility;
-use crate::node::{Error, Node, ReadOptions};
-use crate::prepared::{self, Authority, Outcome};
-use crate::rpc::Reply;
+use agent_node::prepared::{self, Authority, Outcome};
+use agent_node::{Error, Node, ReadOptions};
+use agent_rpc::Reply;
 use agent_state::Query;
 use agent_xds::{Fact, Instances, Selection};
 

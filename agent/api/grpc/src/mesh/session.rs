@@ -11,7 +11,7 @@ use tonic::{Status, Streaming};
 use super::ControlPlane;
 use super::proxy::{Proxy, START_TIME_MAX};
 use super::status::Recorder;
-use crate::node::Node;
+use agent_node::Node;
 use agent_xds::discovery::{DeltaDiscoveryRequest, DeltaDiscoveryResponse};
 use agent_xds::{Kind, Rejection, Stream};
 

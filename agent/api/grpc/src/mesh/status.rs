@@ -6,8 +6,8 @@ use tokio::time::Instant;
 use tonic::{Code, Status};
 
 use super::proxy::{Findings, Proxy};
-use crate::node::{Node, OpenStream};
-use crate::rpc::{ProxyRejection, ProxyState, ProxyStatus};
+use agent_node::{Node, OpenStream};
+use agent_rpc::{ProxyRejection, ProxyState, ProxyStatus};
 use agent_xds::discovery;
 use agent_xds::{Kind, Rejection, Stream};
 

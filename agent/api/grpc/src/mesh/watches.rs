@@ -12,8 +12,8 @@ use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::read::{Observation, Reader, Topic, Visibility};
-use crate::node::{Error, Node};
 use agent_env::{Backoff, with_jitter};
+use agent_node::{Error, Node};
 use agent_xds::{Fact, Need};
 
 /// Backoff after a failed read.

@@ -7,8 +7,8 @@ use prost::Message;
 use tonic::Status;
 
 use super::check_scope;
-use crate::node::{Error, Node, ReadOptions};
 use agent_acl::login::Login;
+use agent_node::{Error, Node, ReadOptions};
 use agent_state::{AclToken, queries};
 use agent_types::Secret;
 

@@ -9,9 +9,9 @@ use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tonic::Status;
 
 use super::watch;
-use crate::ca::{self, spiffe};
-use crate::grpc::call::Messages;
-use crate::node::{Error, Node};
+use crate::call::Messages;
+use agent_ca::{self, spiffe};
+use agent_node::{Error, Node};
 use agent_state::{CaRoot, CaRoots, queries};
 
 #[derive(Clone, PartialEq, Message)]

@@ -8,9 +8,9 @@ use tonic::Status;
 use uuid::Uuid;
 
 use super::{check_scope, read_stale, require_any_token};
-use crate::node::Node;
 use agent_acl::{Access, Resource};
-use agent_state::entries::{EntryList, Kind as EntryKind, central_config};
+use agent_entries::{EntryList, Kind as EntryKind, central_config};
+use agent_node::Node;
 use agent_state::{ServicesOfNode, queries};
 use agent_xds::admin_log as envoy_admin_log;
 

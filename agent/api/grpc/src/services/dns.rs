@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use prost::Message;
 use tonic::Status;
 
-use crate::dns::{Server, Transport};
+use agent_dns::{Server, Transport};
 use agent_types::Secret;
 
 #[derive(Message)]

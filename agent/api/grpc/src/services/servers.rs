@@ -3,8 +3,8 @@
 use prost::Message;
 use tonic::Status;
 
-use crate::grpc::call::Messages;
-use crate::node::Node;
+use crate::call::Messages;
+use agent_node::Node;
 use agent_state::{ServiceHealth, queries};
 
 #[derive(Message)]

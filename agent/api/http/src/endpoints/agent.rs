@@ -20,8 +20,8 @@ use crate::result_filter::ResultFilter;
 use crate::{Context, Settings};
 use agent_acl::{Access, Resource};
 use agent_config::discovery;
+use agent_filter::schema;
 use agent_gossip::{JoinError, Member};
-use agent_state::filter::schema;
 use agent_types::coordinate::Coordinate;
 
 pub(crate) const ENDPOINTS: &[Endpoint] = &[

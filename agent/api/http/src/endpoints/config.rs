@@ -16,9 +16,9 @@ use crate::result_filter::ResultFilter;
 use agent_acl::{Access, HIDDEN_SECRET, Resource};
 use agent_client::tls::issue::Pair;
 use agent_client::tls::pem::check_pair;
-use agent_state::entries::model::InlineCertificate;
-use agent_state::entries::{self, ConfigEntry, Entry, Kind};
-use agent_state::filter::schema::Schema;
+use agent_entries::model::InlineCertificate;
+use agent_entries::{self as entries, ConfigEntry, Entry, Kind};
+use agent_filter::schema::Schema;
 use agent_state::{Command, ConfigEntryCommand, Outcome, queries};
 
 pub(crate) const ENDPOINTS: &[Endpoint] = &[

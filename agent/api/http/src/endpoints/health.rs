@@ -12,7 +12,7 @@ use crate::render::{self, Shape};
 use crate::request::{Params, Request};
 use crate::response::Response;
 use crate::result_filter::ResultFilter;
-use agent_state::filter::schema;
+use agent_filter::schema;
 use agent_state::queries::{self, TypedQuery};
 use agent_state::views::{CheckView, HealthView};
 use agent_state::{Check, ServiceHealth};

@@ -21,13 +21,13 @@ use crate::request::{Params, Request};
 use crate::response::Response;
 use crate::result_filter::ResultFilter;
 use agent_acl::{Access, Resource};
+use agent_entries::intentions::{self, Decision, End, Intention, IntentionRequest};
+use agent_entries::model::{ServiceIntentions, Source};
+use agent_entries::name::is_same_name;
+use agent_entries::{self as entries, Kind};
 use agent_env::Backoff;
+use agent_filter::schema::Schema;
 use agent_node::ReadOptions;
-use agent_state::entries::intentions::{self, Decision, End, Intention, IntentionRequest};
-use agent_state::entries::model::{ServiceIntentions, Source};
-use agent_state::entries::{self, Kind};
-use agent_state::filter::schema::Schema;
-use agent_state::name::is_same_name;
 use agent_state::queries::{self, TypedQuery};
 use agent_state::{ConfigEntry, ConfigEntryCommand};
 

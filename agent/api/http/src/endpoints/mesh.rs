@@ -15,8 +15,8 @@ use crate::error::Error;
 use crate::json;
 use crate::request::Request;
 use crate::response::{self, Response};
-use agent_state::entries::chain::ChainRequest;
-use agent_state::entries::gateways::GatewayService;
+use agent_entries::chain::ChainRequest;
+use agent_entries::gateways::GatewayService;
 use agent_state::{ANONYMOUS_SECRET, Command, Outcome, VirtualIpCommand, queries};
 use agent_types::duration;
 

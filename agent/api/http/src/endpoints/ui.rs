@@ -15,7 +15,7 @@ use crate::request::{Params, Request};
 use crate::response::{Response, empty};
 use crate::result_filter::ResultFilter;
 use agent_acl::{Access, Resource};
-use agent_state::filter::schema;
+use agent_filter::schema;
 use agent_state::views::NodeInfoView;
 use agent_state::{CatalogOverview, NodeInfo, queries};
 

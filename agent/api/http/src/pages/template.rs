@@ -9,7 +9,7 @@
 
 use serde_json::Value;
 
-use agent_state::entries::central_config::is_empty;
+use agent_entries::central_config::is_empty;
 
 /// Maximum nesting depth of blocks.
 const DEPTH_MAX: usize = 32;

@@ -7,8 +7,8 @@ use crate::Context;
 use crate::endpoint::{Endpoint, Limit, Subject};
 use crate::error::Error;
 use crate::request::Request;
+use agent_entries::Kind;
 use agent_rpc::traffic;
-use agent_state::entries::Kind;
 use agent_state::{CheckStatus, Command};
 
 impl Context {

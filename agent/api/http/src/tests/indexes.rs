@@ -94,6 +94,7 @@ fn random_write(random: &SeededRandom) -> (&'static str, String, Value) {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "make test-e2e"]
 async fn index_increases_whenever_a_response_body_changes() {
     // The random writes use the node name `a` and the lowest node IDs.
     let config =

@@ -268,6 +268,7 @@ const CONSULS: &[&str] = &[
 ];
 
 #[tokio::test(start_paused = true)]
+#[ignore = "make test-e2e"]
 async fn malformed_requests_are_refused_and_change_nothing() {
     let mut refused = 0;
     // The responses of streams never end.

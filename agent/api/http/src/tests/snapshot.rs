@@ -79,7 +79,7 @@ async fn only_a_stale_snapshot_is_saved_without_a_leader() {
 async fn consul_snapshot_is_restored_and_skipped_items_are_reported() {
     let bench = TestServer::new().await;
     bench.put("/v1/kv/own", "1").await.is(200, "true");
-    let archive = include_bytes!("../../../../tests/consul-snapshots/with-acls.snap");
+    let archive = include_bytes!("../../../../../tests/consul-snapshots/with-acls.snap");
     let restored = bench.put("/v1/snapshot", archive).await;
     assert_eq!(restored.status, 200);
     let report = restored.json();

@@ -16,8 +16,8 @@ use super::{Consul, Findings};
 use crate::Failure;
 use agent_client::tls::ClientTls;
 use agent_config::{Config, TlsInterface};
-use agent_data_dir::takeover::plan::Server;
 use agent_env::{BoxStream, Listener, Net as _, RealNet, Threads};
+use agent_takeover::plan::Server;
 use agent_tls::{Https, Peer, Tls};
 
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(10);

@@ -14,9 +14,9 @@ use crate::takeover::scratch::Scratch;
 use agent_client::api::{self, Request, acl};
 use agent_client::{Client, archive};
 use agent_data_dir::consul_snapshot::ConsulSnapshot;
-use agent_data_dir::takeover::{awaited, first_state};
 use agent_env::Env;
 use agent_state::Store;
+use agent_takeover::{awaited, first_state};
 
 /// Total timeout for all queries, which are sent one at a time.
 const TIME_MAX: Duration = Duration::from_secs(60);

@@ -4,8 +4,8 @@ use uuid::Uuid;
 
 use super::{AuthMethodConfig, Identity, Interpolation, InterpolationError};
 use crate::{is_name, template, templates};
-use agent_state::filter::schema::Schema;
-use agent_state::filter::{self, Filter};
+use agent_filter::schema::Schema;
+use agent_filter::{self as filter, Filter};
 use agent_state::{
     Acl, AclBindingRule, AclGrants, AclMethod, NodeIdentity, ServiceIdentity, TemplatedPolicy,
 };

@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{BearerError, Error, HttpsEndpoint, Identity, ProviderError};
-use agent_state::filter::schema::Schema;
+use agent_filter::schema::Schema;
 
 /// Variables that an identity has.
 pub(super) const VARIABLES: [&str; 3] = [

@@ -1,7 +1,7 @@
 //! Tests of the filter for the service topology.
 
 use super::*;
-use agent_state::entries::intentions::End;
+use agent_entries::intentions::End;
 use agent_state::topology::{Decision, Link, Source, TopologyRequest};
 use agent_state::{
     ConfigEntry, GatewayBackend, GraphAnswer, GraphQuery, ServiceTopology, TopologySide,

@@ -5,7 +5,8 @@ use std::slice;
 use serde_json::{Value, json};
 
 use super::*;
-use agent_state::{CatalogVerb, ConfigEntryCommand, Mesh, entries};
+use agent_entries as entries;
+use agent_state::{CatalogVerb, ConfigEntryCommand, Mesh};
 
 /// Whether a token may register these services and checks without updating the node.
 fn may_register(rules: &str, services: Vec<Service>, checks: Vec<Check>) -> bool {

@@ -10,8 +10,8 @@ use super::{Refused, UNREADABLE};
 use crate::left_out::{INTERNAL, LeftOut};
 use crate::record::{CONFIG_ENTRY, INTENTION, type_name};
 use crate::value::{decode, into_bytes, into_json, take};
+use agent_entries::{self as entries, Kind};
 use agent_state::ConfigEntry;
-use agent_state::entries::{self, Kind};
 
 /// A field that Consul derives from `Config`.
 const DERIVED: (&str, &str) = (Kind::ProxyDefaults.as_str(), "Protocol");

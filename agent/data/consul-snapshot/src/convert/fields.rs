@@ -6,7 +6,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
 /// Whether Go writes this value for a field that is not set.
-pub(super) use agent_state::entries::central_config::is_empty as is_unset;
+pub(super) use agent_entries::central_config::is_empty as is_unset;
 
 /// Fields with user-defined content, in which an empty value is significant.
 const FREE: [&str; 3] = ["Arguments", "Config", "Meta"];

@@ -5,8 +5,6 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::ServiceTags;
-use crate::entries::gateways::GatewayService;
-use crate::entries::intentions::Decision;
 use crate::{
     AclAnswer, AclBindingRule, AclMethod, AclNames, AclPolicy, AclRole, AclToken, Answer,
     Autopilot, CaConfig, CaRoots, CatalogOverview, CatalogUsage, Check, ConfigEntry, Edit,
@@ -14,6 +12,8 @@ use crate::{
     PreparedQuery, RevisionAnswer, Service, ServiceHealth, ServiceNode, ServiceTopology,
     ServicesOfNode, Session, TxnError, TxnResult, UndoPlan, VirtualIp,
 };
+use agent_entries::gateways::GatewayService;
+use agent_entries::intentions::Decision;
 
 /// The result of a [`TypedQuery`](super::TypedQuery).
 pub trait FromAnswer: Sized + Send + 'static {

@@ -286,7 +286,7 @@ pub enum Command {
     /// Like [`Command::CheckedEntry`], but without the consistency check, for config entries that the primary datacenter has
     /// checked. Old logs use this variant for all config entries.
     Entry(ConfigEntryCommand),
-    /// Writes or deletes a config entry, if the entries stay consistent with each other (`crate::entries::consistency`). Changing
+    /// Writes or deletes a config entry, if the entries stay consistent with each other (`agent_entries::consistency`). Changing
     /// those checks requires a new variant; otherwise servers of two releases would apply the same command differently.
     CheckedEntry(ConfigEntryCommand),
     /// Changes virtual IPs of services.

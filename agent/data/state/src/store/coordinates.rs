@@ -6,7 +6,7 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use super::{Change, Indexes};
-use crate::name::fold;
+use agent_entries::name::fold;
 use agent_types::coordinate::{Coordinate, RttOrder};
 
 /// The network coordinate of a node.

@@ -9,8 +9,8 @@ use super::{
     Answer, KeyFilter, KvEntry, KvRead, KvReader, Query, RestoreCommand, Store, Tables, TxnOp,
     TxnResult, VirtualIpCommand, WriteCommand,
 };
-use crate::entries::Kind;
-use crate::entries::intentions::End;
+use agent_entries::Kind;
+use agent_entries::intentions::End;
 
 /// Maximum number of rows of a small query. Evaluating them and encoding them as JSON takes less than a millisecond.
 pub const SMALL_ROWS_MAX: usize = 256;

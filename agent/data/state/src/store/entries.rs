@@ -1,4 +1,4 @@
-//! The table of config entries. `crate::entries` interprets them.
+//! The table of config entries. `agent_entries` interprets them.
 
 use std::sync::Arc;
 
@@ -9,10 +9,10 @@ use super::command::{Outcome, Refusal};
 use super::query::Answer;
 use super::revisions::Replaced;
 use super::{Change, Indexes, virtual_ips};
-use crate::entries::binding::add_status;
-use crate::entries::consistency::{self, ProposedChange};
-use crate::entries::{ConfigEntry, EntrySet, Kind};
-use crate::name::fold;
+use agent_entries::binding::add_status;
+use agent_entries::consistency::{self, ProposedChange};
+use agent_entries::name::fold;
+use agent_entries::{ConfigEntry, EntrySet, Kind};
 
 /// A command for config entries. Append only.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

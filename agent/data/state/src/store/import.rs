@@ -17,7 +17,7 @@ use super::{
     AclBindingRule, AclMethod, AclPolicy, AclRole, AclToken, Autopilot, CaConfig, CaRoot, KvEntry,
     NodeCoordinate, NodeInfo, PreparedQuery, Session, Store, Tables,
 };
-use crate::entries::ConfigEntry;
+use agent_entries::ConfigEntry;
 
 /// The rows of another system, with its indexes.
 ///

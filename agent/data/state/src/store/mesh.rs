@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use super::query::{Answer, Query, ServiceGroup};
 use super::{Indexes, Service, ServiceAddress, ServiceHealth, ServiceNode, Tables, topology};
-use crate::entries::gateways::{self, GatewayService, ServiceLookup as _};
-use crate::entries::{ConfigEntry, EntryLookup as _, Kind, central_config, chain, exports};
+use agent_entries::gateways::{self, GatewayService, ServiceLookup as _};
+use agent_entries::{ConfigEntry, EntryLookup as _, Kind, central_config, chain, exports};
 
 /// Consul's prefix for the tagged addresses of terminating gateways. It is followed by the name of the service that has the
 /// virtual IP.

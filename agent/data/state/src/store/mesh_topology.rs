@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 
 use super::query::Answer;
 use super::{Indexes, ServiceHealth, Tables};
-use crate::entries::gateways::GatewayService;
-use crate::entries::intentions::{self, ANY, Decision, End};
-use crate::entries::{ConfigEntry, Kind, central_config};
 use crate::topology::{self, CONNECT_PROXY, Link, TopologyRequest};
+use agent_entries::gateways::GatewayService;
+use agent_entries::intentions::{self, ANY, Decision, End};
+use agent_entries::{ConfigEntry, Kind, central_config};
 
 /// A query for the service topology. Servers forward it over RPC, so its wire format is append only.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

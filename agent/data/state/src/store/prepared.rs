@@ -11,7 +11,7 @@ use super::command::{Outcome, Refusal};
 use super::secondary_index::SecondaryIndex;
 use super::session::Sessions;
 use super::{Change, Indexes};
-use crate::name::fold;
+use agent_entries::name::fold;
 
 /// A prepared query, as `/v1/query` shows it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -23,9 +23,9 @@ use super::session::Session;
 use super::txn::{TxnError, TxnOp, TxnResult};
 use super::virtual_ips::VirtualIp;
 use super::{Indexes, Tables};
-use crate::entries::ConfigEntry;
-use crate::entries::chain::ChainRequest;
-use crate::entries::gateways::GatewayService;
+use agent_entries::ConfigEntry;
+use agent_entries::chain::ChainRequest;
+use agent_entries::gateways::GatewayService;
 
 /// A read of the state. Append only: servers forward queries, and the variant's position is its wire format.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

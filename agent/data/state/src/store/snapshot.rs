@@ -29,7 +29,7 @@ use super::session::{Session, Sessions};
 use super::virtual_ips::{Counters, VirtualIp, VirtualIps};
 use super::writes::{LastWrite, SlotKey, Writes};
 use crate::encoding;
-use crate::entries::ConfigEntry;
+use agent_entries::ConfigEntry;
 
 pub(super) const VERSION: u8 = 1;
 

@@ -16,12 +16,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{ProxyMode, ProxyOutline, Service, Tables};
-use crate::entries::chain::{self, is_http};
-use crate::entries::gateways::SERVERS;
-use crate::entries::intentions::{ANY, Intention};
-use crate::entries::model::IngressGateway;
-use crate::entries::{EntrySet, central_config};
-use crate::name::{fold, is_same_name};
+use agent_entries::chain::{self, is_http};
+use agent_entries::gateways::SERVERS;
+use agent_entries::intentions::{ANY, Intention};
+use agent_entries::model::IngressGateway;
+use agent_entries::name::{fold, is_same_name};
+use agent_entries::{EntrySet, central_config};
 
 /// Service kind of sidecar proxies.
 pub const CONNECT_PROXY: &str = "connect-proxy";

@@ -12,9 +12,9 @@ use serde::{Deserialize, Serialize};
 
 use super::command::Outcome;
 use super::{Change, Indexes, Tables};
-use crate::entries::intentions::ANY;
-use crate::entries::model::ProxyDefaults;
-use crate::entries::{ConfigEntry, EntryLookup as _, Kind, Relation, gateways};
+use agent_entries::intentions::ANY;
+use agent_entries::model::ProxyDefaults;
+use agent_entries::{ConfigEntry, EntryLookup as _, Kind, Relation, gateways};
 
 /// Key of the virtual IP in a service's tagged addresses. Same key as in Consul.
 pub const CONSUL_VIRTUAL: &str = "consul-virtual";

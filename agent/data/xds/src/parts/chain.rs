@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::sync::LazyLock;
 
 use crate::values::non_empty;
-use agent_state::entries::chain::{Chain, Node, Target};
+use agent_entries::chain::{Chain, Node, Target};
 
 /// The methods of a [`Chain`] that only proxies need.
 pub(crate) trait ChainExt {

@@ -13,7 +13,7 @@ use crate::facts::Need;
 use crate::fields::{Fields as _, extend, seconds};
 use crate::instances::{Network, Selection, Source};
 use crate::values::positive;
-use agent_state::entries::model::{LoadBalancer, Subset};
+use agent_entries::model::{LoadBalancer, Subset};
 use agent_state::{CheckStatus, ServiceGroup};
 
 /// Default connect timeout, as in Consul.

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use crate::fields::{extend, seconds};
 use crate::registration::UpstreamSettings;
 use crate::values::{positive, unsigned};
-use agent_state::entries::model::{Block, BlockFields as _, Limits, Nanos, PassiveHealthCheck};
+use agent_entries::model::{Block, BlockFields as _, Limits, Nanos, PassiveHealthCheck};
 
 /// Applies `Limits` and `PassiveHealthCheck` of an upstream to its cluster.
 pub(crate) fn apply(cluster: &mut Value, limits: &Limits, check: &Block<PassiveHealthCheck>) {

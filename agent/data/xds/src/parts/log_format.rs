@@ -6,9 +6,9 @@ use serde_json::Value;
 use super::listener::NO_LOG_FIELDS;
 use super::mistakes;
 use crate::values::non_empty;
-use agent_state::entries::envoy_syntax::variables;
-use agent_state::entries::lenient;
-use agent_state::entries::model::AccessLogs;
+use agent_entries::envoy_syntax::variables;
+use agent_entries::lenient;
+use agent_entries::model::AccessLogs;
 
 /// Variables without an argument that every supported Envoy version knows. The list may be incomplete, so a listener is sent even
 /// if its format has other variables.

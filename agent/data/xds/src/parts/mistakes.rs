@@ -7,11 +7,9 @@ use serde_json::{Value, json};
 
 use crate::fields::Fields as _;
 use crate::values::{non_empty, positive};
-use agent_state::entries::chain::Chain;
-use agent_state::entries::envoy_syntax::{
-    check_header_change, check_regex, is_one_line, variables,
-};
-use agent_state::entries::model::{
+use agent_entries::chain::Chain;
+use agent_entries::envoy_syntax::{check_header_change, check_regex, is_one_line, variables};
+use agent_entries::model::{
     AccessLogs, HashPolicy, HeaderMatch, HeaderModifiers, HttpPermission, LoadBalancer,
     QueryParamMatch, Route, Split,
 };

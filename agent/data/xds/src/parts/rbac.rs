@@ -12,10 +12,8 @@ use super::{mistakes, patterns};
 use crate::config::Builder;
 use crate::facts::Need;
 use crate::values::non_empty;
-use agent_state::entries::intentions::ANY;
-use agent_state::entries::model::{
-    Extension, HttpPermission, Permission, ServiceIntentions, Source,
-};
+use agent_entries::intentions::ANY;
+use agent_entries::model::{Extension, HttpPermission, Permission, ServiceIntentions, Source};
 use agent_types::percent::{SEGMENT, encode};
 
 /// Maximum number of permissions for one source. The rules grow quadratically, because each allow permission repeats the deny

@@ -7,9 +7,9 @@ use super::mistakes;
 use crate::config::Builder;
 use crate::fields::{extend, seconds};
 use crate::values::{self, non_empty, or_zero, positive};
-use agent_state::entries::chain::{Chain, Node, RouteEdge};
-use agent_state::entries::envoy_syntax::check_header_change;
-use agent_state::entries::model::{
+use agent_entries::chain::{Chain, Node, RouteEdge};
+use agent_entries::envoy_syntax::check_header_change;
+use agent_entries::model::{
     HashPolicy, HeaderMatch, HeaderModifiers, HttpMatch, LoadBalancer, Map, QueryParamMatch,
     RetryFilter, RouteDestination, Timeout,
 };

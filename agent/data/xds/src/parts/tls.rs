@@ -12,7 +12,7 @@ use crate::encode::Kind;
 use crate::facts::{Fact, Need};
 use crate::fields::extend;
 use crate::values::non_empty;
-use agent_state::entries::model::Sds;
+use agent_entries::model::Sds;
 use agent_types::spiffe;
 
 /// Maximum length of a server name (SNI) that Envoy accepts.

@@ -1,7 +1,7 @@
 //! One view of the TLS blocks of the `mesh` entry, of gateways and of their listeners.
 
 use crate::values::non_empty;
-use agent_state::entries::model::{
+use agent_entries::model::{
     ApiGateway, ApiListener, GatewayTls, IngressGateway, IngressListener, TlsParameters,
 };
 

@@ -11,8 +11,8 @@ use crate::fields::Fields as _;
 use crate::instances::{Selection, Source};
 use crate::registration::{Upstream, UpstreamSettings};
 use crate::values::non_empty;
-use agent_state::entries::chain::{Chain, ChainRequest, Target};
-use agent_state::entries::model::{ProxyDefaults, ServiceDefaults};
+use agent_entries::chain::{Chain, ChainRequest, Target};
+use agent_entries::model::{ProxyDefaults, ServiceDefaults};
 
 impl<'a> Builder<'a> {
     /// The discovery chain of an upstream.

@@ -20,10 +20,10 @@ use crate::parts::tls::OWN_CERTIFICATE;
 use crate::parts::{Protocol, limits, route};
 use crate::registration::Upstream;
 use crate::values::{or_zero, positive};
-use agent_state::entries::Kind as EntryKind;
-use agent_state::entries::binding::{self, BoundRoute, Listener, References, Route};
-use agent_state::entries::chain::{self, Chain};
-use agent_state::entries::model::{ApiGateway, ApiListener, Limits, Sds};
+use agent_entries::Kind as EntryKind;
+use agent_entries::binding::{self, BoundRoute, Listener, References, Route};
+use agent_entries::chain::{self, Chain};
+use agent_entries::model::{ApiGateway, ApiListener, Limits, Sds};
 use certificates::ListenerTls;
 
 /// The discovery chains of the services behind a gateway, by name.

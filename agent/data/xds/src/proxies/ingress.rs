@@ -13,11 +13,11 @@ use crate::parts::tls_settings::Tls;
 use crate::parts::{Protocol, limits, route};
 use crate::registration::{Upstream, UpstreamSettings};
 use crate::values::or_zero;
-use agent_state::entries::Kind as EntryKind;
-use agent_state::entries::chain::Chain;
-use agent_state::entries::envoy_syntax::is_one_line;
-use agent_state::entries::intentions::ANY;
-use agent_state::entries::model::{
+use agent_entries::Kind as EntryKind;
+use agent_entries::chain::Chain;
+use agent_entries::envoy_syntax::is_one_line;
+use agent_entries::intentions::ANY;
+use agent_entries::model::{
     IngressDefaults, IngressGateway, IngressListener, IngressService, Limits,
 };
 

@@ -10,8 +10,8 @@ use crate::facts::Need;
 use crate::instances::{Network, Selection, Source};
 use crate::parts::listener::{self, Direction};
 use crate::parts::{Protocol, cluster, extension, limits};
+use agent_entries::model::{BlockFields as _, ServiceResolver};
 use agent_state::ServiceGroup;
-use agent_state::entries::model::{BlockFields as _, ServiceResolver};
 
 pub(super) fn build(builder: &mut Builder<'_>) -> Option<()> {
     let view = builder.view;

@@ -16,7 +16,7 @@ use crate::parts::tls::OWN_CERTIFICATE;
 use crate::parts::{Protocol, cluster, custom, extension, route, single_address, socket_address};
 use crate::registration::Proxy;
 use crate::values::or_zero;
-use agent_state::entries::model::ExposedPath;
+use agent_entries::model::ExposedPath;
 
 const PUBLIC_LISTENER: &str = "public_listener";
 const LOCAL_APP: &str = "local_app";

@@ -11,12 +11,12 @@ use crate::parts::listener::{self, Direction};
 use crate::parts::{Protocol, cluster, mistakes, route, socket_address, tls};
 use crate::registration::Proxy;
 use crate::values::{self, or_zero};
-use agent_state::entries::gateways::GatewayService;
-use agent_state::entries::intentions::ANY;
-use agent_state::entries::model::{
+use agent_entries::gateways::GatewayService;
+use agent_entries::intentions::ANY;
+use agent_entries::model::{
     BlockFields as _, Destination, ServiceDefaults, ServiceResolver, TerminatingGateway,
 };
-use agent_state::entries::{Kind as EntryKind, central_config};
+use agent_entries::{Kind as EntryKind, central_config};
 
 pub(super) fn build(builder: &mut Builder<'_>) -> Option<()> {
     let unset = TerminatingGateway::default();

@@ -20,9 +20,9 @@ use crate::parts::listener::{self, Direction};
 use crate::parts::{Protocol, cluster, limits, mistakes, route, single_address};
 use crate::registration::Upstream;
 use crate::values::{or_zero, positive};
-use agent_state::entries::chain::{Chain, Target};
-use agent_state::entries::intentions::ANY;
-use agent_state::entries::model::{Destination, ServiceDefaults};
+use agent_entries::chain::{Chain, Target};
+use agent_entries::intentions::ANY;
+use agent_entries::model::{Destination, ServiceDefaults};
 use agent_state::{ServiceGroup, topology};
 
 const PORT: u32 = 15001;

@@ -434,16 +434,19 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "make test-e2e"]
     fn xds_stream_invariants_hold_when_envoy_rejects_updates(story in story(20, 0)) {
         check(story);
     }
 
     #[test]
+    #[ignore = "make test-e2e"]
     fn xds_stream_invariants_hold_when_envoy_reconnects(story in story(0, 3)) {
         check(story);
     }
 
     #[test]
+    #[ignore = "make test-e2e"]
     fn xds_stream_invariants_hold_when_envoy_rejects_updates_and_reconnects(story in story(10, 3)) {
         check(story);
     }

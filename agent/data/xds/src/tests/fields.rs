@@ -9,9 +9,9 @@ use serde_json::{Value, json};
 
 use super::{World, gateway, sidecar, stored};
 use crate::{Encoder, Need, Resource, warnings};
+use agent_entries::{self as entries, Kind};
 use agent_state::CheckStatus::{Passing, Warning};
 use agent_state::ServiceAddress;
-use agent_state::entries::{self, Kind};
 
 /// Kinds and path prefixes of fields that no proxy needs. An empty string matches everything.
 const NOT_FOR_PROXIES: &[(&str, &str)] = &[
@@ -149,6 +149,7 @@ fn the_warning_about_an_unsupported_field_starts_with_its_path() {
 }
 
 #[test]
+#[ignore = "make test-e2e"]
 fn no_config_entry_field_for_proxies_is_silently_ignored() {
     let examples = examples();
     let encoder = Encoder::default();
@@ -205,6 +206,7 @@ fn leaves(value: &Value, at: String) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "make test-e2e"]
 fn each_setting_of_a_registration_is_applied() {
     let encoder = Encoder::default();
     for example in examples()

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::{Served, World, decoded, sidecar};
 use crate::fields::Fields as _;
 use crate::{Kind, Need};
-use agent_state::entries::{self, intentions};
+use agent_entries::{self as entries, intentions};
 
 fn matches(rule: &Value, id: &str, path: &str) -> bool {
     let (name, inner) = rule.as_object().unwrap().iter().next().unwrap();

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::{Served, World, decoded, gateway, sidecar};
 use crate::fields::Fields as _;
 use crate::{Kind, entry_warnings};
-use agent_state::entries;
+use agent_entries as entries;
 
 fn warnings(entry: &Value) -> Vec<String> {
     entry_warnings(&entries::read(entry.clone()).unwrap())

@@ -6,9 +6,9 @@ use super::place;
 use crate::parts::tls_settings::Tls;
 use crate::parts::{limits, log_format, mistakes, tls};
 use crate::proxies::{ingress, terminating};
-use agent_state::entries::Entry;
-use agent_state::entries::intentions::ANY;
-use agent_state::entries::model::{
+use agent_entries::Entry;
+use agent_entries::intentions::ANY;
+use agent_entries::model::{
     ApiGateway, BlockFields as _, HttpRoute, IngressDefaults, IngressGateway, Mesh,
     ServiceDefaults, ServiceIntentions, ServiceResolver, TerminatingGateway,
 };

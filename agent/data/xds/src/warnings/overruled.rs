@@ -2,9 +2,9 @@
 
 use super::place::{self, items};
 use super::{Warnings, is_set};
-use agent_state::entries::Entry;
-use agent_state::entries::intentions::ANY;
-use agent_state::entries::model::{AccessLogs, IngressGateway, LoadBalancer, ServiceResolver};
+use agent_entries::Entry;
+use agent_entries::intentions::ANY;
+use agent_entries::model::{AccessLogs, IngressGateway, LoadBalancer, ServiceResolver};
 
 pub(super) fn check(entry: &Entry, warnings: &mut Warnings) {
     match entry {

@@ -1,6 +1,6 @@
 //! Names the places in a config entry that warnings refer to, such as `Routes[0].Destination`.
 
-use agent_state::entries::model::{
+use agent_entries::model::{
     Failover, Filters, HttpRoute, HttpService, IngressGateway, IngressService, Permission,
     ServiceIntentions, ServiceResolver, Upstream, UpstreamConfig,
 };

@@ -5,8 +5,8 @@ use serde_json::Value;
 use super::place::{self, items};
 use super::{Warnings, is_special_mode};
 use crate::parts::rbac::METHODS;
-use agent_state::entries::Entry;
-use agent_state::entries::model::ServiceDefaults;
+use agent_entries::Entry;
+use agent_entries::model::ServiceDefaults;
 
 /// Envoy's retry conditions for HTTP and gRPC.
 const RETRY_ON: &str = "\

@@ -3,9 +3,9 @@
 use super::place::{self, items, items_in};
 use super::{Warnings, is_set, is_special_mode};
 use crate::parts::rbac::is_needed;
-use agent_state::entries::Entry;
-use agent_state::entries::intentions::ANY;
-use agent_state::entries::model::{
+use agent_entries::Entry;
+use agent_entries::intentions::ANY;
+use agent_entries::model::{
     ApiGateway, Extension, FailoverPolicy, HttpRoute, PrioritizeByLocality, Reference,
     ServiceDefaults, ServiceIntentions, ServiceResolver,
 };

@@ -86,7 +86,7 @@ mod tests {
         let cut = &plain[..plain.len() - 1];
         assert_eq!(identified("a", cut), Some(State::WrongSize(own)));
 
-        let file = include_bytes!("../../../../tests/consul-snapshots/without-acls.snap");
+        let file = include_bytes!("../../../../../tests/consul-snapshots/without-acls.snap");
         let of_consul = Label {
             cluster: None,
             index: 20,

@@ -10,7 +10,7 @@ use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use crate::testing::{bodies, parse, search, search_at};
 use agent_testing::{ScriptedAnswer, ScriptedServer};
 
-const KEY: &str = include_str!("../../../acl/src/login/tests/client_key.pem");
+const KEY: &str = include_str!("../../../../data/acl/src/login/tests/client_key.pem");
 const METADATA: (&str, &str) = ("GCE_METADATA_HOST", "MOCK");
 const TOKEN: ScriptedAnswer = (
     200,

@@ -81,7 +81,7 @@ mod tests {
     fn committed_reference_page_is_up_to_date() {
         let path = concat!(
             env!("CARGO_MANIFEST_DIR"),
-            "/../../docs/reference/configuration-keys.md"
+            "/../../../docs/reference/configuration-keys.md"
         );
         let written = std::fs::read_to_string(path).unwrap_or_default();
         assert!(

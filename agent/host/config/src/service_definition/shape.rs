@@ -4,7 +4,7 @@ use serde_json::{Map, Value};
 
 use super::FieldError;
 use super::unknown_fields::has_effect;
-use agent_state::entries::central_config::is_empty;
+use agent_entries::central_config::is_empty;
 use agent_types::document::{normalize_key, set_fields};
 use agent_types::duration;
 

@@ -4,8 +4,8 @@ use serde_json::{Map, Value, json};
 
 use super::shape::{self, UnknownKeys, normalize};
 use super::{Error, FieldError, RawDefinition, service};
+use agent_entries::central_config::is_empty;
 use agent_state::Service;
-use agent_state::entries::central_config::is_empty;
 
 /// Name of the block, under `connect`.
 const BLOCK: &str = "SidecarService";

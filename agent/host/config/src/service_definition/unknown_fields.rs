@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use agent_state::entries::central_config::is_empty;
+use agent_entries::central_config::is_empty;
 use agent_types::document::set_fields;
 
 /// The fields of each block of the mesh, by the block's name.

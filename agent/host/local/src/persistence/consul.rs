@@ -21,8 +21,8 @@ use serde_json::{Value, json};
 use super::VERSION;
 use crate::maintenance;
 use agent_config::service_definition::{self, CheckDefinition, Kind, RawDefinition};
+use agent_entries::central_config::is_empty;
 use agent_env::{Env, bounded_file, write_atomic};
-use agent_state::entries::central_config::is_empty;
 
 /// Subdirectory of the data directory. If it exists, this agent stores its services and checks there.
 pub const REGISTRATIONS: &str = "registrations";

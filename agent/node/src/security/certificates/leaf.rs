@@ -10,10 +10,10 @@ use super::certify::AUTO_ENCRYPT_DISABLED;
 use crate::{Consistency, Error, Node, ReadOptions, Route, Server};
 use agent_acl::{Access, Resource};
 use agent_ca::{self as ca, Leaf, SharedLeaf, Signed, Update, spiffe};
+use agent_entries::Kind;
 use agent_env::with_jitter;
 use agent_raft::run_blocking;
 use agent_rpc::{Answer, call};
-use agent_state::entries::Kind;
 use agent_state::{CaCommand, CaRoots, Command, Outcome, Store, WriteId, queries};
 
 /// Pause after a failed renewal while the old certificate is still valid. A random time of up to the same length is added,

@@ -204,6 +204,7 @@ impl World {
 }
 
 #[test]
+#[ignore = "make test-e2e"]
 fn rotations_in_any_order_keep_the_federation_connected_and_retire_old_keys() {
     for seed in 0..2 {
         let mut world = World::new(seed);

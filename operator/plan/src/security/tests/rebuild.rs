@@ -61,36 +61,6 @@ fn rebuilding_a_lost_secret_keeps_user_certificates() {
     assert!(world.secrets.server == before.server && world.secrets.client == before.client);
 }
 
-/// Includes the cases where a mounted Secret is one change behind.
-#[test]
-#[ignore = "make test-all"]
-fn losing_the_secret_during_any_rotation_disconnects_no_agent() {
-    let annotations = [
-        gossip_key::ROTATE_KEY,
-        certificate_rotation::ROTATE_CERTIFICATES,
-        certificate_rotation::ROTATE_AUTHORITY,
-    ];
-    let mut losses = 0;
-    for annotation in annotations {
-        let mut world = World::settled("{}");
-        let before = world.secrets.clone();
-        world.annotate(annotation, "1");
-        let mut last = world.secrets.clone();
-        while world.turn() {
-            let now = world.secrets.clone();
-            for (servers, clients) in [(&now, &now), (&now, &last), (&last, &last)] {
-                let mut other = world.clone();
-                other.lose(servers, clients);
-                other.settle();
-                whole(&other, &before);
-                losses += 1;
-            }
-            last = now;
-        }
-    }
-    assert!(losses > 60, "{losses}");
-}
-
 #[test]
 fn lost_secret_is_rebuilt_at_any_stage_of_enabling_security() {
     let mut world = World::new("{gossip: {}, tls: {}, acl: {}}", Stages::default());
@@ -193,4 +163,38 @@ fn security_stages_can_be_parsed_back_from_the_agent_arguments() {
     assert!(!acl(Disabled).is_near(acl(Full)));
     assert!(!all(Full).is_near(all(Prepared)));
     assert!(all(Full).is_near(all(Outgoing)));
+}
+
+mod nightly {
+    use super::*;
+
+    /// Includes the cases where a mounted Secret is one change behind.
+    #[test]
+    #[ignore = "make test-all"]
+    fn losing_the_secret_during_any_rotation_disconnects_no_agent() {
+        let annotations = [
+            gossip_key::ROTATE_KEY,
+            certificate_rotation::ROTATE_CERTIFICATES,
+            certificate_rotation::ROTATE_AUTHORITY,
+        ];
+        let mut losses = 0;
+        for annotation in annotations {
+            let mut world = World::settled("{}");
+            let before = world.secrets.clone();
+            world.annotate(annotation, "1");
+            let mut last = world.secrets.clone();
+            while world.turn() {
+                let now = world.secrets.clone();
+                for (servers, clients) in [(&now, &now), (&now, &last), (&last, &last)] {
+                    let mut other = world.clone();
+                    other.lose(servers, clients);
+                    other.settle();
+                    whole(&other, &before);
+                    losses += 1;
+                }
+                last = now;
+            }
+        }
+        assert!(losses > 60, "{losses}");
+    }
 }

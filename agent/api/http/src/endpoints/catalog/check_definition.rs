@@ -4,7 +4,7 @@ use serde_json::{Map, Value};
 
 use agent_config::service_definition::FieldError;
 use agent_config::service_definition::form::Form;
-use agent_state::entries::central_config::is_empty;
+use agent_entries::central_config::is_empty;
 
 /// The fields of Consul's check definition, with their value types.
 const FIELDS: [(&str, Form); 26] = [

@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 
 use crate::Context;
 use crate::error::Error;
+use agent_entries::name::fold;
 use agent_node::ReadOptions;
-use agent_state::name::fold;
 use agent_state::{
     CatalogVerb, Check, Command, Node, Outcome, Refusal, Register, SERF_HEALTH, TxnOp, TxnResult,
     queries,

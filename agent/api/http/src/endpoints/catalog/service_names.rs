@@ -11,8 +11,8 @@ use crate::render::{Shape, list_or_catalog};
 use crate::request::Request;
 use crate::response::Response;
 use crate::result_filter::ResultFilter;
+use agent_filter::schema;
 use agent_node::WholeCatalog;
-use agent_state::filter::schema;
 use agent_state::views::CatalogService;
 use agent_state::{Node, PREFETCH_ROWS, Service, prefetch, queries};
 

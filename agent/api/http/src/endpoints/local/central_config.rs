@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use crate::Context;
+use agent_entries::{EntryList, Kind, central_config};
 use agent_node::{CacheControl, Error, Found, ReadOptions, Reply};
-use agent_state::entries::{EntryList, Kind, central_config};
 use agent_state::{ConfigEntry, Query, Service, queries};
 
 /// Timeout for reading from the servers. After it, the registration is shown unmerged.

@@ -20,10 +20,10 @@ use crate::error::Error;
 use crate::request::{Params, Request};
 use crate::response::{Body, Response};
 use crate::result_filter::ResultFilter;
+use agent_entries::name::fold;
+use agent_entries::{EntryList, Kind, central_config};
+use agent_filter::schema;
 use agent_node::{BoundedCache, WholeCatalog};
-use agent_state::entries::{EntryList, Kind, central_config};
-use agent_state::filter::schema;
-use agent_state::name::fold;
 use agent_state::views::HealthView;
 use agent_state::{NodeInfo, ProxyMode, ServiceHealth, queries};
 

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Serialize, Serializer};
 
 use super::instances::{InstanceCounter, InstanceCounts};
-use agent_state::entries::intentions::EXTERNAL_SOURCE;
+use agent_entries::intentions::EXTERNAL_SOURCE;
 use agent_state::topology::CONNECT_PROXY;
 use agent_state::{CheckStatus, ServiceHealth};
 use agent_state::{ProxyMode, ProxyOutline};

@@ -12,8 +12,8 @@ use crate::endpoint::{Endpoint, endpoint};
 use crate::error::Error;
 use crate::request::Request;
 use crate::response::Response;
-use agent_state::entries::gateways::GatewayService;
-use agent_state::entries::{Kind, intentions};
+use agent_entries::gateways::GatewayService;
+use agent_entries::{Kind, intentions};
 use agent_state::topology::{Decision, Source, TopologyRequest};
 use agent_state::{GatewayBackend, ServiceTopology, TopologySide, queries};
 

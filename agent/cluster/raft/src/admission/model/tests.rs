@@ -88,26 +88,6 @@ fn model_violates_no_safety_property_with_one_fault() {
 }
 
 #[test]
-#[ignore = "make soak"]
-#[rustfmt::skip]
-fn no_property_is_violated_in_the_larger_soak_test_searches() {
-    assert_no_violation(&[
-        Bounds { campaigns: 3, ..ONE_ELECTION },
-        Bounds { campaigns: 3, writes: 0, rollbacks: 1, ..ONE_ELECTION },
-        Bounds { power_losses: 1, ..TWO_ELECTIONS },
-        Bounds { rollbacks: 2, ..TWO_ELECTIONS },
-        Bounds { rollbacks: 1, backups: 1, ..TWO_ELECTIONS },
-        Bounds { rollbacks: 1, power_losses: 1, writes: 0, ..TWO_ELECTIONS },
-        Bounds { rollbacks: 2, greetings: 1, writes: 2, ..ONE_ELECTION },
-        Bounds { copies: 1, ..TWO_ELECTIONS },
-        Bounds { recoveries: 1, crashes: 1, ..TWO_ELECTIONS },
-        Bounds { recoveries: 1, rollbacks: 1, ..TWO_ELECTIONS },
-        Bounds { recoveries: 1, rollbacks: 1, greetings: 2, ..ONE_ELECTION },
-        Bounds { recoveries: 1, rollbacks: 1, copies: 1, crashes: 1, writes: 0, ..ONE_ELECTION },
-    ]);
-}
-
-#[test]
 fn disabling_any_admission_rule_violates_a_safety_property() {
     for (rule, violation, steps) in COUNTEREXAMPLES {
         assert_eq!(replay(steps, Some(rule)).err(), Some(violation), "{rule:?}");
@@ -140,5 +120,29 @@ fn disk_rollback_can_lose_a_write_if_no_peer_reports_the_last_commit_or_leader()
     ];
     for steps in [unknown_commit, unknown_leader] {
         assert!(replay(&steps, None).unwrap().has_forked);
+    }
+}
+
+mod soak {
+    use super::*;
+
+    #[test]
+    #[ignore = "make soak"]
+    #[rustfmt::skip]
+    fn no_property_is_violated_in_the_larger_soak_test_searches() {
+        assert_no_violation(&[
+            Bounds { campaigns: 3, ..ONE_ELECTION },
+            Bounds { campaigns: 3, writes: 0, rollbacks: 1, ..ONE_ELECTION },
+            Bounds { power_losses: 1, ..TWO_ELECTIONS },
+            Bounds { rollbacks: 2, ..TWO_ELECTIONS },
+            Bounds { rollbacks: 1, backups: 1, ..TWO_ELECTIONS },
+            Bounds { rollbacks: 1, power_losses: 1, writes: 0, ..TWO_ELECTIONS },
+            Bounds { rollbacks: 2, greetings: 1, writes: 2, ..ONE_ELECTION },
+            Bounds { copies: 1, ..TWO_ELECTIONS },
+            Bounds { recoveries: 1, crashes: 1, ..TWO_ELECTIONS },
+            Bounds { recoveries: 1, rollbacks: 1, ..TWO_ELECTIONS },
+            Bounds { recoveries: 1, rollbacks: 1, greetings: 2, ..ONE_ELECTION },
+            Bounds { recoveries: 1, rollbacks: 1, copies: 1, crashes: 1, writes: 0, ..ONE_ELECTION },
+        ]);
     }
 }

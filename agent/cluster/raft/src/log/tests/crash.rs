@@ -273,6 +273,7 @@ fn acknowledged_records_survive_a_killed_process_and_a_later_power_loss() {
 }
 
 #[test]
+#[ignore = "make test-e2e"]
 fn acknowledged_records_survive_torn_writes() {
     crash_everywhere(4, |random| Keep::Torn(random));
 }

@@ -115,6 +115,7 @@ fn openraft_suite_passes_in_memory() {
 }
 
 #[test]
+#[ignore = "make test-e2e"]
 fn openraft_suite_passes_on_a_real_disk() {
     run(Suite::test_all(OnDisk)).unwrap();
 }

@@ -12,10 +12,10 @@ use super::{
     ANONYMOUS_ACCESSOR, ANONYMOUS_SECRET, AclAnswer, AclBindingRule, AclCommand, AclMethod,
     AclPolicy, AclQuery, AclRole, AclToken, TokenFilter,
 };
-use crate::name::is_same_name;
 use crate::store::command::{Outcome, Refusal};
 use crate::store::secondary_index::SecondaryIndex;
 use crate::store::{Change, Indexes};
+use agent_entries::name::is_same_name;
 
 static BUILTIN_POLICIES: LazyLock<[Arc<AclPolicy>; 2]> =
     LazyLock::new(|| AclPolicy::builtin().map(Arc::new));

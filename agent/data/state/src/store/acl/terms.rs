@@ -3,7 +3,7 @@
 use uuid::Uuid;
 
 use super::{AclBindingRule, AclMethod, AclPolicy, AclRole, AclToken};
-use crate::name::fold;
+use agent_entries::name::fold;
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Term {

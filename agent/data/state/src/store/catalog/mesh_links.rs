@@ -6,9 +6,9 @@ use imbl::OrdMap;
 use serde::Deserialize;
 
 use super::Service;
-use crate::name::fold;
 use crate::store::counts::{count_down, count_up};
 use crate::topology::CONNECT_PROXY;
+use agent_entries::name::fold;
 
 /// The fields of a registration's `Proxy` that say whom it connects.
 #[derive(Default, Deserialize)]

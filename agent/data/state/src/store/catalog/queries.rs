@@ -11,10 +11,10 @@ use super::table::{Catalog, ServiceRow, lower};
 use super::{
     Check, CheckStatus, Node, NodeInfo, Service, ServiceHealth, ServiceNode, ServicesOfNode,
 };
-use crate::entries::gateways::{RegisteredService, ServiceLookup};
-use crate::name::is_same_name;
 use crate::store::command::{Outcome, Refusal};
 use crate::store::{Indexes, Store};
+use agent_entries::gateways::{RegisteredService, ServiceLookup};
+use agent_entries::name::is_same_name;
 
 impl Store {
     /// Finds the node with this id, whatever its name.

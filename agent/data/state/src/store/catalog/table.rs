@@ -9,9 +9,9 @@ use super::lookups::Lookups;
 use super::node_row::NodeRow;
 use super::session_checks::SessionChecks;
 use super::{Check, CheckStatus, Node, SERF_HEALTH, Service};
-use crate::entries::Kind;
 use crate::store::Change;
 use crate::store::command::{Deregister, Outcome, Refusal, Register};
+use agent_entries::Kind;
 
 /// The catalog tables: nodes with their services and checks.
 ///
@@ -625,5 +625,5 @@ fn remove_instance(
 }
 
 pub(super) fn lower(name: &str) -> Arc<str> {
-    Arc::from(crate::name::fold(name))
+    Arc::from(agent_entries::name::fold(name))
 }

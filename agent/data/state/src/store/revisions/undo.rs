@@ -303,7 +303,9 @@ impl Tables {
                 let rows = self.entries.rows.iter();
                 let newer = rows.filter(|entry| entry.modify_index > index);
                 newer
-                    .map(|entry| format!("{}/{}", entry.kind, crate::name::fold(&entry.name)))
+                    .map(|entry| {
+                        format!("{}/{}", entry.kind, agent_entries::name::fold(&entry.name))
+                    })
                     .collect()
             }
         };

@@ -42,7 +42,7 @@ fn commands((kind, a, b): Step, store: &Store, saved: &[u8]) -> Vec<Command> {
         }))
     };
     let entry = |entry| {
-        let entry = Box::new(crate::entries::read(entry).unwrap());
+        let entry = Box::new(agent_entries::read(entry).unwrap());
         Command::CheckedEntry(ConfigEntryCommand::Set { entry, cas: None })
     };
     let command = match kind {

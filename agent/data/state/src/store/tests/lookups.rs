@@ -226,7 +226,7 @@ fn cost_of_key_lists_and_deletes_depends_on_the_prefix() {
 #[test]
 fn even_the_first_config_entry_write_is_classified_as_slow() {
     let entry = serde_json::json!({"Kind": "service-defaults", "Name": "web"});
-    let entry = Box::new(crate::entries::read(entry).unwrap());
+    let entry = Box::new(agent_entries::read(entry).unwrap());
     let write = Command::CheckedEntry(crate::ConfigEntryCommand::Set { entry, cas: None });
     assert!(Store::default().is_slow(&write));
 }

@@ -22,7 +22,7 @@ fn sidecar(service: &str) -> Service {
 }
 
 fn set(entry: Value) -> Command {
-    let entry = Box::new(crate::entries::read(entry).unwrap());
+    let entry = Box::new(agent_entries::read(entry).unwrap());
     Command::CheckedEntry(ConfigEntryCommand::Set { entry, cas: None })
 }
 
@@ -128,7 +128,7 @@ fn old_log_without_virtual_ips_replays_unchanged() {
     f.register("n", vec![sidecar("web")], vec![]);
     // Config entries from old logs need not be consistent.
     let splitter = json!({"Kind": "service-splitter", "Name": "db", "Splits": [{"Weight": 100}]});
-    let entry = Box::new(crate::entries::read(splitter.clone()).unwrap());
+    let entry = Box::new(agent_entries::read(splitter.clone()).unwrap());
     let outcome = f.apply(Command::Entry(ConfigEntryCommand::Set { entry, cas: None }));
     assert_eq!(outcome, Outcome::Bool(true));
     assert_eq!((f.address("web"), f.rows_show("web")), (None, Vec::new()));

@@ -244,6 +244,7 @@ fn a_frequently_written_key_does_not_evict_the_history_of_a_deleted_folder() {
 }
 
 #[test]
+#[ignore = "make test-e2e"]
 fn delete_of_100000_keys_can_be_undone_with_the_default_history_size() {
     let mut f = Fixture::new();
     let apply = |f: &mut Fixture, command| {

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Connections, Graph, Link, Source};
 use crate::ProxyOutline;
-use crate::entries::gateways::{self, ServiceLookup as _};
-use crate::entries::intentions::{self, ANY, Intention};
-use crate::entries::{EntryLookup as _, Kind, chain};
-use crate::name::{fold, is_same_name};
+use agent_entries::gateways::{self, ServiceLookup as _};
+use agent_entries::intentions::{self, ANY, Intention};
+use agent_entries::name::{fold, is_same_name};
+use agent_entries::{EntryLookup as _, Kind, chain};
 
 impl Graph<'_> {
     pub(super) fn downstreams(&self) -> Vec<Link> {

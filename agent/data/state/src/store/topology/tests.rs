@@ -3,10 +3,10 @@
 use serde_json::json;
 
 use super::*;
-use crate::entries::read;
 use crate::store::tests::Fixture;
 use crate::store::virtual_ips::VirtualIps;
 use crate::{Command, ConfigEntryCommand, Deregister, Mesh, VirtualIp};
+use agent_entries::read;
 
 /// A test catalog with config entries.
 #[derive(Default)]

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 
 use super::{CONNECT_PROXY, Connections, Graph, Link, Source};
 use crate::ProxyOutline;
-use crate::entries::gateways::{self, ServiceLookup as _};
-use crate::entries::intentions::{self, ANY, Intention};
-use crate::entries::{EntryLookup as _, Kind};
-use crate::name::fold;
+use agent_entries::gateways::{self, ServiceLookup as _};
+use agent_entries::intentions::{self, ANY, Intention};
+use agent_entries::name::fold;
+use agent_entries::{EntryLookup as _, Kind};
 
 impl Graph<'_> {
     pub(super) fn upstreams(&self) -> Vec<Link> {

@@ -10,9 +10,9 @@ use crate::facts::{Fact, Need};
 use crate::parts::Protocol;
 use crate::parts::tls::{self, OWN_CERTIFICATE};
 use crate::parts::tls_settings::Tls;
-use agent_state::entries::binding::Listener;
-use agent_state::entries::model::{ApiGateway, Sds};
-use agent_state::entries::{ConfigEntry, Entry, Kind as EntryKind};
+use agent_entries::binding::Listener;
+use agent_entries::model::{ApiGateway, Sds};
+use agent_entries::{ConfigEntry, Entry, Kind as EntryKind};
 
 /// The TLS of a listener.
 pub(super) struct ListenerTls<'a> {

@@ -7,8 +7,8 @@ use super::Chains;
 use crate::fields::Fields as _;
 use crate::parts::route;
 use crate::values::non_empty;
-use agent_state::entries::chain::RouteEdge;
-use agent_state::entries::model::{Route, Rule};
+use agent_entries::chain::RouteEdge;
+use agent_entries::model::{Route, Rule};
 
 /// If a rule has a single service, returns the routes of that service's router, except for the final catch-all route.
 pub(super) fn routes<'a>(rule: &Rule, chains: &Chains<'a>) -> impl Iterator<Item = &'a RouteEdge> {

@@ -10,9 +10,9 @@ use crate::fields::{Fields as _, extend};
 use crate::parts::chain::ChainExt as _;
 use crate::parts::route::{self, SPLITS_TOTAL};
 use crate::values::{non_empty, or_zero};
-use agent_state::entries::binding::{Route, RouteFields};
-use agent_state::entries::chain::{Chain, Node, RouteEdge};
-use agent_state::entries::model::{
+use agent_entries::binding::{Route, RouteFields};
+use agent_entries::chain::{Chain, Node, RouteEdge};
+use agent_entries::model::{
     Filters, HeaderComparison, HttpService, ResponseFilters, Rule, RuleMatch,
 };
 

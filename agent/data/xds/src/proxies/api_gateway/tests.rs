@@ -113,7 +113,7 @@ fn a_listener_with_tls_settings_is_never_served_in_plaintext() {
     let mut secrets = served.encoded.iter();
     let secret = secrets.find(|resource| &*resource.name == "inline-certificate~c");
     assert!(secret.unwrap().fallback.is_some());
-    let kind = agent_state::entries::Kind::InlineCertificate;
+    let kind = agent_entries::Kind::InlineCertificate;
     let name = "c".to_owned();
     with_certificate
         .unavailable

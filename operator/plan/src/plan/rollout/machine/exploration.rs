@@ -71,6 +71,7 @@ fn client_changes() -> Vec<Edit> {
 }
 
 #[test]
+#[ignore = "make test-e2e"]
 fn every_good_change_completes_and_every_bad_change_is_rolled_back() {
     for edit in CHANGES {
         explore(World::of_servers(edit, Faults::Unlimited));
@@ -78,6 +79,7 @@ fn every_good_change_completes_and_every_bad_change_is_rolled_back() {
 }
 
 #[test]
+#[ignore = "make test-e2e"]
 fn a_pause_at_any_moment_only_delays_the_servers() {
     for edit in CHANGES {
         explore(World::of_servers(edit, Faults::AtMost(0)).with_pauses());
@@ -85,6 +87,7 @@ fn a_pause_at_any_moment_only_delays_the_servers() {
 }
 
 #[test]
+#[ignore = "make test-e2e"]
 fn clients_and_node_agents_only_get_changes_that_work_on_the_servers() {
     for role in CLIENT_ROLES {
         for edit in client_changes() {
@@ -94,6 +97,7 @@ fn clients_and_node_agents_only_get_changes_that_work_on_the_servers() {
 }
 
 #[test]
+#[ignore = "make test-e2e"]
 fn rollouts_of_clients_terminate_after_a_second_edit_at_any_moment() {
     for role in CLIENT_ROLES {
         for (first, second) in pairs(&client_changes()) {
@@ -102,21 +106,25 @@ fn rollouts_of_clients_terminate_after_a_second_edit_at_any_moment() {
     }
 }
 
-#[test]
-#[ignore = "takes a minute; `make soak` runs it"]
-fn rollouts_terminate_after_a_second_edit_at_any_moment() {
-    for (first, second) in pairs(&CHANGES) {
-        explore(World::of_servers(first, Faults::Unlimited).with_second_edit(second));
-    }
-}
+mod soak {
+    use super::*;
 
-#[test]
-#[ignore = "takes a minute; `make soak` runs it"]
-fn rollouts_of_clients_terminate_after_a_second_edit_a_fault_and_pauses() {
-    for role in CLIENT_ROLES {
-        for (first, second) in pairs(&client_changes()) {
-            let world = World::with_clients(role, first, Faults::AtMost(1));
-            explore(world.with_pauses().with_second_edit(second));
+    #[test]
+    #[ignore = "make soak"]
+    fn rollouts_terminate_after_a_second_edit_at_any_moment() {
+        for (first, second) in pairs(&CHANGES) {
+            explore(World::of_servers(first, Faults::Unlimited).with_second_edit(second));
+        }
+    }
+
+    #[test]
+    #[ignore = "make soak"]
+    fn rollouts_of_clients_terminate_after_a_second_edit_a_fault_and_pauses() {
+        for role in CLIENT_ROLES {
+            for (first, second) in pairs(&client_changes()) {
+                let world = World::with_clients(role, first, Faults::AtMost(1));
+                explore(world.with_pauses().with_second_edit(second));
+            }
         }
     }
 }
