@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use data_encoding::HEXLOWER;
 use sha2::{Digest as _, Sha256};
 use uuid::Uuid;
 
@@ -105,8 +106,7 @@ pub fn decode(bytes: &Bytes) -> Result<(About, Store), Error> {
 
 /// The SHA-256 checksum in hexadecimal.
 pub fn sha256(bytes: &[u8]) -> String {
-    let digest = Sha256::digest(bytes);
-    digest.iter().map(|byte| format!("{byte:02x}")).collect()
+    HEXLOWER.encode(&Sha256::digest(bytes))
 }
 
 pub(crate) fn label(about: &About, cluster: Option<Uuid>) -> Label {

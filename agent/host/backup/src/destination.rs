@@ -6,6 +6,7 @@ use std::{fmt, fs};
 
 use jiff::Timestamp;
 
+use crate::location::split_s3;
 use crate::s3::{self, Retries, S3};
 use crate::{Error, Location};
 
@@ -30,8 +31,8 @@ pub(crate) struct File {
 impl Destination {
     /// Whether an argument names a destination, and not one snapshot.
     pub fn is_named_by(text: &str) -> bool {
-        match text.strip_prefix("s3://") {
-            Some(rest) => rest.ends_with('/') || !rest.contains('/'),
+        match split_s3(text) {
+            Some((_, key)) => key.is_empty() || key.ends_with('/'),
             None => text.ends_with('/') || Path::new(text).is_dir(),
         }
     }
@@ -46,10 +47,9 @@ impl Destination {
         env: &dyn Fn(&str) -> Option<String>,
         retries: Retries,
     ) -> Result<Self, Error> {
-        let Some(rest) = text.strip_prefix("s3://") else {
+        let Some((bucket, prefix)) = split_s3(text) else {
             return Ok(Self::Directory(text.into()));
         };
-        let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
         if bucket.is_empty() {
             return Err(Error::InvalidDestination(text.to_owned()));
         }

@@ -55,20 +55,24 @@ pub struct LeftOver {
     pub error: s3::Error,
 }
 
+/// Splits `s3://BUCKET/KEY` into the bucket and the key, each of which may be empty. `None` for the path of a file.
+pub(crate) fn split_s3(text: &str) -> Option<(&str, &str)> {
+    let rest = text.strip_prefix("s3://")?;
+    Some(rest.split_once('/').unwrap_or((rest, "")))
+}
+
 /// Parses `s3://BUCKET/KEY`, or else the path of a file. Pure.
 fn parse(text: &str) -> Result<Address, Error> {
-    let Some(rest) = text.strip_prefix("s3://") else {
+    let Some((bucket, key)) = split_s3(text) else {
         return Ok(Address::File(PathBuf::from(text)));
     };
-    match rest.split_once('/') {
-        Some((bucket, key)) if !bucket.is_empty() && !key.is_empty() && !key.ends_with('/') => {
-            Ok(Address::Object {
-                bucket: bucket.to_owned(),
-                key: key.to_owned(),
-            })
-        }
-        _ => Err(Error::InvalidLocation(text.to_owned())),
+    if bucket.is_empty() || key.is_empty() || key.ends_with('/') {
+        return Err(Error::InvalidLocation(text.to_owned()));
     }
+    Ok(Address::Object {
+        bucket: bucket.to_owned(),
+        key: key.to_owned(),
+    })
 }
 
 /// Whether a name is that of a file that was not verified yet, or that a killed writer has left. Pure.

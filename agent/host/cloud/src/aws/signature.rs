@@ -1,5 +1,6 @@
 //! Signature Version 4 for a POST without a query, which is all that EC2 and ECS need. Pure.
 
+use data_encoding::HEXLOWER;
 use jiff::Timestamp;
 use ring::{digest, hmac};
 use rusty_s3::Credentials;
@@ -61,7 +62,7 @@ pub(super) fn sign_post(
         .into_iter()
         .fold(format!("AWS4{}", keys.secret()).into_bytes(), mac);
     let id = keys.key();
-    let signature = hex(&mac(key, &text));
+    let signature = HEXLOWER.encode(&mac(key, &text));
     headers.push((
         "authorization",
         format!(
@@ -72,11 +73,7 @@ pub(super) fn sign_post(
 }
 
 fn sha256(text: &str) -> String {
-    hex(digest::digest(&digest::SHA256, text.as_bytes()).as_ref())
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    HEXLOWER.encode(digest::digest(&digest::SHA256, text.as_bytes()).as_ref())
 }
 
 #[cfg(test)]
