@@ -3,6 +3,7 @@
 //! The blocks of a page run in order, in an empty directory and their own network namespace. This needs `ip`, and root or user
 //! namespaces. docs/contributing.md describes how blocks are marked.
 
+mod coverage;
 mod named_pages;
 mod page;
 mod references;

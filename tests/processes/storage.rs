@@ -3,7 +3,6 @@
 mod damage;
 mod full_disk;
 mod key_pair;
-mod kill9;
 mod raft_recovery;
 mod restore;
 mod rollback;

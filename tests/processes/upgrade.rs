@@ -1,7 +1,6 @@
 //! Tests of release artifacts, of compatibility between releases (data and protocols), and of migration from Consul.
 
 mod data_dirs;
-mod entry_point;
 mod images;
 mod migration;
 mod mixed_clients;

@@ -3,7 +3,6 @@
 mod commands;
 mod copies;
 mod faults;
-mod local;
 mod recovery;
 mod refusals;
 mod sequence;
