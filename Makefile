@@ -36,9 +36,6 @@ RELEASE := $(CARGO) build --release --locked
 PROFILED = RUSTFLAGS="$$RUSTFLAGS $$(cat target/profile/rustflags 2>/dev/null)" $(RELEASE)
 RELEASE_PROGRAMS := -p agent -p operator --bin agent --bin operator
 
-# Notes the time of steps and of test programs.
-TIMED := tests/scripts/timed
-
 # All targets share one build. Incremental compilation and line tables would delay the first cluster and the first test.
 export CARGO_INCREMENTAL ?= 0
 export CARGO_PROFILE_DEV_DEBUG ?= false
@@ -55,7 +52,7 @@ unexport $(filter-out CONSUL_BASE CONSUL_NOTE,$(filter CONSUL_%,$(.VARIABLES)))
 .NOTPARALLEL:
 .DEFAULT_GOAL := demo
 .PHONY: help screenshots demo prepare docs test test-all test-local test-kube lint bench compare verify fix soak old-bugs advisories try-advisories workflows \
-    sbom images push-images release compare-migration profile test-containers kind test-e2e test-web test-fresh run-tests
+    sbom images push-images release compare-migration profile test-containers kind test-e2e test-web test-fresh later-tiers
 
 ## Lists the targets
 help:
@@ -87,63 +84,56 @@ ifeq ($(shell uname -s),Linux)
 endif
 	deploy/kind
 
-# The parts of tests/scripts/run that the goals ask for. One run has all of them, so that they overlap.
 needs = $(if $(filter $(1),$(MAKECMDGOALS)),$(2))
-# With TEST_OPTIONS, `make test` takes all basic tests, so that a filter finds any of them.
-PARTS := $(call needs,test,$(if $(TEST_OPTIONS),basic,quick)) $(call needs,test-e2e test-local test-all,basic local) \
-    $(call needs,test-e2e test-kube test-all,kube)
-E2E_PARTS := $(filter local kube,$(PARTS))
+E2E_PARTS := $(call needs,test-e2e test-local test-all,local) $(call needs,test-e2e test-kube test-all,kube)
 
-# Installs what all goals need before anything is compiled, and forgets the times of an earlier run.
+# Installs what all goals need before anything is compiled.
 prepare:
-	@$(TIMED) start
-	@$(TIMED) step "set-up" tests/scripts/setup $(sort build $(E2E_PARTS) $(if $(E2E_PARTS),release) $(call needs,lint verify,lint) \
-	    $(call needs,bench,local) $(call needs,test-web,browser) $(call needs,test-fresh,fresh) \
-	    $(call needs,test-all,lint local release programs))
+	@tests/scripts/setup $(sort build $(E2E_PARTS) $(if $(strip $(E2E_PARTS)),release) $(call needs,lint verify test-all,lint) \
+	    $(call needs,bench,local) $(call needs,test-web,browser) $(call needs,test-fresh,fresh) $(call needs,test-all,programs))
 
-run-tests: prepare
-	@CARGO="$(CARGO)" tests/scripts/run $(PARTS)
-
-# Without a recipe, make would end with "Nothing to be done" for a second goal.
-test test-e2e test-local test-kube:
-	@:
-
-## Unit tests, a few simulations, and the main paths on real processes; needs only Rust and a C compiler
-test: run-tests
-
-## All tests of CI; installs what they need: Kubernetes, a browser, Envoy, third-party clients, the last release
-test-e2e: run-tests
-
-ifneq ($(filter test-all,$(MAKECMDGOALS)),)
-# The tests that store the data of a release are ignored, too, and so is the long search of `soak`.
-export TEST_OPTIONS := --include-ignored --skip=make_the_ --skip=wide_bounds
-export TEST_DEADLINE ?= 3h
+NIGHTLY ?= $(call needs,test-all,1)
+ifneq ($(NIGHTLY),)
+export NIGHTLY
 export PROPTEST_RNG_SEED ?= $(shell date +%Y%m%d)
-export KUBE_NODES := 3
 export SEEDS := 5
 export KILLS := 200
 endif
-## `lint`, `docs` and `test-e2e`, with the variants: ignored tests, more seeds, three nodes
-## PARTS=basic, local or kube: one part of the tests
-test-all: lint docs run-tests
+# Alone, `make test` tries few random cases.
+FEW_CASES := $(if $(filter local,$(E2E_PARTS)),,PROPTEST_CASES=16 FUZZ=200 KILLS=5)
+
+# Examples in documentation are no tests here, and looking for them takes a minute: hence --tests.
+## `cargo test`: unit tests, a few simulations, and the main paths on real processes; needs only Rust and a C compiler
+test: prepare
+	$(CARGO) build $(PROGRAMS)
+	BASIC_TESTS_ONLY=1 $(FEW_CASES) $(CARGO) test --workspace --locked --no-fail-fast --tests
+
+# One run has the parts of all goals, so that they overlap.
+later-tiers: prepare
+	@$(MAKE) --no-print-directory --file=tests/tiers.mk --jobs=2 --keep-going CARGO="$(CARGO)" PARTS="$(E2E_PARTS)"
+
+## All tests of CI; installs what they need: Kubernetes, a browser, Envoy, third-party clients, the last release
+test-e2e: test later-tiers
+
+## `lint`, `docs` and `test-e2e`, with the variants: slow tests, more seeds, third-party programs, three nodes
+test-all: lint docs test-e2e
 
 ## `test-e2e` without Kubernetes
-test-local: run-tests
+test-local: test later-tiers
 
 ## The tests on Kubernetes: on kind or, without Docker, on tests/kube/bare
-## KUBE_TESTS=admission: only tests with this in their name; KUBE_NODES=3: more nodes
-test-kube: run-tests
+## KUBE_TESTS=admission: only tests with this in their name; KUBE_NODES=3: more nodes; NIGHTLY=1: with the variants
+test-kube: later-tiers
 
 ## The tests of the web interface, in a browser
 test-web: prepare
 	$(CARGO) build $(PROGRAMS)
-	$(CARGO) test --workspace --locked --test web -- $(TEST_OPTIONS)
+	$(CARGO) test --workspace --locked --test web
 
 ## Tries `demo` and `test` on minimal Debian systems, as root and as an ordinary user; needs root
 ## FRESH_SUITES=trixie FRESH_ACCOUNTS=user: one of the four runs
 test-fresh: prepare
 	for suite in $(FRESH_SUITES); do for account in $(FRESH_ACCOUNTS); do tests/scripts/fresh-system $$suite $$account || exit; done; done
-	@$(TIMED) table
 
 ## Records a profile for 15 minutes, with which `images` builds faster binaries for this kind of machine
 profile:
@@ -184,14 +174,14 @@ CHECKED := --config profile.dev.package.validit.debug-assertions=true
 ## Repeats what is random: simulated clusters, faults on real processes, changes of a mesh, access control, `old-bugs`
 ## SEEDS=200 of each scenario, ROUNDS=50 short faults, LONG_ROUNDS=10 of a minute; SEED=N: one seed again
 soak:
-	SEEDS=$(SEEDS) $(CARGO) test --workspace --locked --profile soak --test simulation -- --nocapture
+	SEEDS=$(SEEDS) $(CARGO) test --workspace --locked --profile soak --test simulation -- --include-ignored --nocapture
 ifndef SEED
-	$(CARGO) test --locked --profile soak -p agent-raft --lib -- --ignored --nocapture wide_bounds
-	$(CARGO) test --locked --profile soak -p operator-plan --lib -- --ignored --nocapture exploration
+	$(CARGO) test --locked --profile soak -p agent-raft --lib -- --ignored --nocapture soak::
+	$(CARGO) test --locked --profile soak -p operator-plan --lib -- --ignored --nocapture soak::
 	$(CARGO) build $(PROGRAMS) $(CHECKED)
 	ROUNDS=$(ROUNDS) $(CARGO) test --workspace --locked $(CHECKED) --test chaos
 	ROUNDS=$(LONG_ROUNDS) FAULT_SECONDS=60 $(CARGO) test --workspace --locked $(CHECKED) --test chaos
-	SEEDS=$(SEEDS) $(CARGO) test --locked --profile soak -p operator --test kube -- --include-ignored simulation a_fault_in_any_request
+	SEEDS=$(SEEDS) $(CARGO) test --locked --profile soak -p operator --test in_memory -- --include-ignored simulation a_fault_in_any_request
 	SEEDS=$(SEEDS) $(CARGO) test --workspace --locked $(CHECKED) --test mesh random_changes
 	SEEDS=$(SEEDS) $(CARGO) test --workspace --locked $(CHECKED) --test access
 	$(MAKE) --no-print-directory old-bugs
@@ -208,11 +198,11 @@ lint: prepare
 	tests/scripts/lint-scripts
 	tests/scripts/lint-plugin
 	tests/simulation/bugs/run check
-	$(TIMED) step "clippy" $(CARGO) clippy --workspace $(TOOLS) --all-targets --locked -- -D warnings
+	$(CARGO) clippy --workspace $(TOOLS) --all-targets --locked -- -D warnings
 	@# --all-targets leaves out the targets with `test = false`.
 	$(CARGO) clippy --workspace $(TOOLS) --test '*' --locked -- -D warnings
 	@# Together with the tests that follow, no core idles while one large crate is compiled.
-	$(TIMED) step "build" $(CARGO) build $(PROGRAMS) $(if $(filter quick basic local,$(PARTS)),--tests)
+	$(CARGO) build $(PROGRAMS) $(call needs,test test-e2e test-local test-all,--tests)
 	@for crd in $(CRDS); do \
 	    target/debug/operator crd $$(basename $$crd .yaml) | diff -u $$crd - || exit 1; \
 	    diff -u $(CHART_CRD) $$crd || exit 1; \
@@ -224,7 +214,7 @@ lint: prepare
 
 ## Builds the API documentation, and fails on warnings
 docs: prepare
-	RUSTDOCFLAGS="-D warnings" $(TIMED) step "docs" $(CARGO) doc --workspace $(TOOLS) --no-deps --locked
+	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace $(TOOLS) --no-deps --locked
 
 ## `lint` and `docs`, and checks dependencies and workflows; changes no file
 verify: lint docs
@@ -277,7 +267,7 @@ sbom:
 # SBOM_TARGET.
 	$(CARGO) cyclonedx --quiet --format json --spec-version 1.5 --no-build-deps $(if $(SBOM_TARGET),--target $(SBOM_TARGET))
 	@mv agent/agent.cdx.json operator/operator.cdx.json target/sbom/
-	@rm -f agent/*/*.cdx.json operator/*/*.cdx.json operator/*/controller/*.cdx.json tests/*.cdx.json
+	@find agent operator tests -name '*.cdx.json' -delete
 	@ls target/sbom/*
 
 ## Builds the images; REGISTRY=ghcr.io/me: with the names of another registry

@@ -15,6 +15,7 @@ mod http;
 mod kube;
 mod large_catalog;
 mod load;
+pub mod local_cluster;
 mod own_network;
 mod process;
 mod raft_rules;

@@ -4,17 +4,20 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
+use crate::{AddressBlock, Http, Output, binary, eventually, run};
 use serde_json::Value;
-use tests::{AddressBlock, Http, Output, binary, eventually, run};
 
 /// A cluster of `operator local`: its file, directory and addresses. Dropping it kills the agents that are still running.
-pub(crate) struct LocalCluster {
-    pub(crate) block: AddressBlock,
-    pub(crate) folder: tempfile::TempDir,
+pub struct LocalCluster {
+    /// The loopback addresses of the agents.
+    pub block: AddressBlock,
+    /// Holds the file, the data and the log of the operator.
+    pub folder: tempfile::TempDir,
 }
 
 impl LocalCluster {
-    pub(crate) fn new(spec: &str) -> Self {
+    /// Writes a file with this `spec`, and starts nothing.
+    pub fn new(spec: &str) -> Self {
         let cluster = Self {
             block: AddressBlock::take(),
             folder: tempfile::tempdir().expect("a temporary folder"),
@@ -23,7 +26,8 @@ impl LocalCluster {
         cluster
     }
 
-    pub(crate) fn write(&self, spec: &str) {
+    /// Replaces the `spec` in the file.
+    pub fn write(&self, spec: &str) {
         let head = "apiVersion: consulcluster.dev/v1alpha1\nkind: ConsulCluster\nmetadata:\n  name: demo\nspec: ";
         // Replaced atomically, as editors do.
         let next = self.folder.path().join("next.yaml");
@@ -31,15 +35,18 @@ impl LocalCluster {
         fs::rename(next, self.file()).expect("a writable folder");
     }
 
-    pub(crate) fn file(&self) -> PathBuf {
+    /// The file with the `ConsulCluster`.
+    pub fn file(&self) -> PathBuf {
         self.folder.path().join("cluster.yaml")
     }
 
-    pub(crate) fn dir(&self) -> PathBuf {
+    /// The directory with the data of all agents.
+    pub fn dir(&self) -> PathBuf {
         self.folder.path().join("data")
     }
 
-    pub(crate) fn arguments(&self, verb: &str) -> Vec<String> {
+    /// The arguments of `operator local VERB` for this cluster.
+    pub fn arguments(&self, verb: &str) -> Vec<String> {
         let mut arguments = vec!["local".to_owned(), verb.to_owned()];
         if verb == "up" {
             arguments.push(self.file().display().to_string());
@@ -49,14 +56,15 @@ impl LocalCluster {
         arguments
     }
 
-    pub(crate) fn operator(&self, verb: &str, more: &[&str]) -> Output {
+    /// Runs `operator local VERB`, and waits for its end.
+    pub fn operator(&self, verb: &str, more: &[&str]) -> Output {
         let mut arguments = self.arguments(verb);
         arguments.extend(more.iter().map(|&word| word.to_owned()));
         run("operator", &arguments)
     }
 
     /// Starts `operator local up` in the background.
-    pub(crate) fn up(&self) -> OperatorProcess {
+    pub fn up(&self) -> OperatorProcess {
         let log = fs::File::create(self.folder.path().join("up.log")).expect("a writable folder");
         let mut command = Command::new(binary("operator"));
         command
@@ -69,16 +77,19 @@ impl LocalCluster {
         }
     }
 
-    pub(crate) fn log(&self) -> String {
+    /// The output of [`Self::up`] so far.
+    pub fn log(&self) -> String {
         fs::read_to_string(self.folder.path().join("up.log")).unwrap_or_default()
     }
 
-    pub(crate) fn status(&self) -> Value {
+    /// The resource with its status.
+    pub fn status(&self) -> Value {
         let output = self.operator("status", &["-o", "json"]).success();
         serde_json::from_str(&output).expect("JSON")
     }
 
-    pub(crate) fn wait_for(&self, what: &str, condition: impl Fn(&Value) -> bool) -> Value {
+    /// Waits for a status that meets the condition, and returns it.
+    pub fn wait_for(&self, what: &str, condition: impl Fn(&Value) -> bool) -> Value {
         eventually(what, || {
             let output = self.operator("status", &["-o", "json"]);
             // There is no status yet shortly after the start.
@@ -94,7 +105,8 @@ impl LocalCluster {
         })
     }
 
-    pub(crate) fn wait_until_steady(&self, servers: usize) -> Value {
+    /// Waits until this number of servers are ready and vote.
+    pub fn wait_until_steady(&self, servers: usize) -> Value {
         self.wait_for("the cluster is steady", |status| {
             status["phase"] == "Running"
                 && status["readyServers"] == servers
@@ -102,14 +114,15 @@ impl LocalCluster {
         })
     }
 
-    pub(crate) fn server(&self, number: u8) -> Http {
+    /// The HTTP API of a server.
+    pub fn server(&self, number: u8) -> Http {
         Http {
             address: self.block.socket(number + 1, 8500),
         }
     }
 
     /// Running agents of this cluster: process id and command line.
-    pub(crate) fn agents(&self) -> Vec<(u32, String)> {
+    pub fn agents(&self) -> Vec<(u32, String)> {
         let folder = self.folder.path().display().to_string();
         let entries = fs::read_dir("/proc").expect("/proc").flatten();
         let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
@@ -122,7 +135,8 @@ impl LocalCluster {
         lines.collect()
     }
 
-    pub(crate) fn pid(&self, name: &str) -> u32 {
+    /// Process id of the agent with this node name.
+    pub fn pid(&self, name: &str) -> u32 {
         let node = format!("-node {name} ");
         let agents = self.agents();
         agents
@@ -133,12 +147,13 @@ impl LocalCluster {
     }
 
     /// Number of clusters that were formed, counted in the logs of the first three servers.
-    pub(crate) fn clusters_formed(&self) -> usize {
+    pub fn clusters_formed(&self) -> usize {
         let logs = (0..3).map(|n| self.dir().join(format!("demo-server-{n}.log")));
         logs.map(|log| count(&log, "consul: formed cluster")).sum()
     }
 
-    pub(crate) fn kill(&self, name: &str) {
+    /// Kills the agent with this node name.
+    pub fn kill(&self, name: &str) {
         kill(self.pid(name));
     }
 }
@@ -150,7 +165,7 @@ impl Drop for LocalCluster {
 }
 
 /// Kills a process that this test started, if it is still running.
-pub(crate) fn kill(pid: u32) {
+pub fn kill(pid: u32) {
     use rustix::process::{Pid, Signal, kill_process};
     if let Some(pid) = i32::try_from(pid).ok().and_then(Pid::from_raw) {
         // The process may have exited already.
@@ -159,17 +174,19 @@ pub(crate) fn kill(pid: u32) {
 }
 
 /// A running `operator local up`.
-pub(crate) struct OperatorProcess {
+pub struct OperatorProcess {
     child: Child,
 }
 
 impl OperatorProcess {
-    pub(crate) fn kill(&mut self) {
+    /// Kills the operator, and leaves its agents running.
+    pub fn kill(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 
-    pub(crate) fn interrupt(&mut self) -> Option<i32> {
+    /// Sends Ctrl-C, and returns the exit code.
+    pub fn interrupt(&mut self) -> Option<i32> {
         use rustix::process::{Pid, Signal, kill_process};
         let pid = Pid::from_child(&self.child);
         kill_process(pid, Signal::INT).expect("the operator runs");
@@ -183,11 +200,13 @@ impl Drop for OperatorProcess {
     }
 }
 
-pub(crate) fn path(path: &Path) -> &str {
+/// A temporary path as a command-line argument.
+pub fn path(path: &Path) -> &str {
     path.to_str().expect("a temporary folder has a plain name")
 }
 
-pub(crate) fn condition<'a>(status: &'a Value, name: &str) -> &'a str {
+/// The status of a condition, or `absent`.
+pub fn condition<'a>(status: &'a Value, name: &str) -> &'a str {
     let conditions = status["conditions"].as_array().expect("conditions");
     let found = conditions
         .iter()

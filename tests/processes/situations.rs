@@ -167,7 +167,6 @@ fn a_client_that_restarts_without_a_leave_keeps_its_services_in_the_catalog() {
 }
 
 #[test]
-#[ignore = "make test-e2e"]
 fn as_pid_1_the_agent_reaps_orphans_and_handles_signals() {
     let mut cluster = Cluster::new();
     let a = &mut cluster["A"];

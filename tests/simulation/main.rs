@@ -2,8 +2,8 @@
 //!
 //! Without `SEED`, each scenario runs with `SEEDS` seeds (default 1), each in its own process, because statics and
 //! thread locals of earlier runs would change later ones. `SEED=N` runs one seed in this process, and `SIM_LOG=info`
-//! (an env-filter) prints the agents' logs. Arguments select scenarios by parts of their names. Every tenth run is
-//! repeated and must give the same digest, which covers every delivered message with its time.
+//! (an env-filter) prints the agents' logs. Arguments select scenarios by parts of their names, and `--include-ignored`
+//! selects all. Every tenth run is repeated and must give the same digest, which covers every delivered message with its time.
 //!
 //! Every step checks Raft's rules and the number of clusters (`harness/raft_rules.rs`). Clients check that their agent
 //! reads from its own cluster (`clients.rs`), and watch a key with blocking queries (`watchers.rs`). At the end of a run,
@@ -185,6 +185,15 @@ const SCENARIOS: &[(&str, Scenario)] = &[
     ("services", services::services),
     ("writes", writes::writes),
     ("mirrors", mirrors::mirrors),
+];
+
+/// The scenarios of a plain `cargo test`.
+const QUICK: &[&str] = &[
+    "manual_bootstrap",
+    "power_loss",
+    "second_bootstrap_server",
+    "swarm",
+    "writes",
 ];
 
 /// Scenarios that must fail, so they only run as expected failures or by name.
@@ -440,6 +449,7 @@ const OLD_BUGS: &[ExpectedFailure] = &[
 fn main() -> ExitCode {
     sweep::main(&TestPlan {
         scenarios: SCENARIOS,
+        quick: QUICK,
         only_by_name: ONLY_BY_NAME,
         expected_failures: EXPECTED_FAILURES,
         old_bugs: OLD_BUGS,

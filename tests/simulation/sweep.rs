@@ -32,6 +32,8 @@ pub(crate) struct ExpectedFailure {
 pub(crate) struct TestPlan {
     /// Scenarios that must pass.
     pub(crate) scenarios: &'static [(&'static str, Scenario)],
+    /// The scenarios of a plain `cargo test`. The others count as `#[ignore]`, unless an argument names them.
+    pub(crate) quick: &'static [&'static str],
     /// Scenarios that only run if their name and `SEED` are given.
     pub(crate) only_by_name: &'static [(&'static str, Scenario)],
     /// Scenarios that must fail.
@@ -58,25 +60,33 @@ pub(crate) fn main(plan: &TestPlan) -> ExitCode {
             name.contains(part)
         }
     };
-    let is_selected =
-        |name: &str| filters.is_empty() || filters.iter().any(|part| matches(name, part));
+    let has_flag = |flag: &str| arguments.iter().any(|argument| argument == flag);
+    let is_skipped = |name: &str| {
+        let mut parts = arguments.iter().filter_map(|a| a.strip_prefix("--skip="));
+        parts.any(|part| format!("simulation::{name}").contains(part))
+    };
+    let is_selected = |name: &str| {
+        let is_wanted = if filters.is_empty() {
+            has_flag("--include-ignored") || plan.quick.contains(&name) != has_flag("--ignored")
+        } else {
+            filters.iter().any(|part| matches(name, part))
+        };
+        is_wanted && !is_skipped(name)
+    };
 
-    if arguments.iter().any(|a| a == "--list") {
-        // Mimics libtest. No scenario is ignored, so `--ignored` lists nothing.
-        if !arguments.iter().any(|a| a == "--ignored") {
-            for (name, _) in plan.scenarios.iter().filter(|(name, _)| is_selected(name)) {
-                println!("{name}: test");
-            }
+    if has_flag("--list") {
+        for (name, _) in plan.scenarios.iter().filter(|(name, _)| is_selected(name)) {
+            println!("simulation::{name}: test");
         }
         return ExitCode::SUCCESS;
     }
 
     if let Some(seed) = number("SEED") {
-        if arguments.iter().any(|a| a == "--plan") {
+        if has_flag("--plan") {
             swarm::print_plan(seed);
             return ExitCode::SUCCESS;
         }
-        if arguments.iter().any(|a| a == "--shrink") {
+        if has_flag("--shrink") {
             match filters[..] {
                 ["services"] => services::shrink(seed),
                 _ => swarm::shrink(seed),
@@ -91,7 +101,7 @@ pub(crate) fn main(plan: &TestPlan) -> ExitCode {
     }
 
     tests::checker_self_test();
-    if arguments.iter().any(|a| a == "--old-bugs") {
+    if has_flag("--old-bugs") {
         println!("{} old bugs", plan.old_bugs.len());
         return run_jobs(plan.old_bugs.iter().cloned().map(Job::ExpectedFailure));
     }

@@ -175,7 +175,6 @@ fn merged_blocking_query_does_not_return_when_a_shorter_one_times_out() {
 }
 
 #[test]
-#[ignore = "make test-e2e"]
 fn cached_results_follow_changes_and_survive_a_server_outage() {
     let settings = r#"dns_config { use_cache = true } performance { rpc_hold_timeout = "500ms" }"#;
     let mut cluster = server_and_client("", settings);

@@ -82,7 +82,6 @@ fn a_restored_snapshot_is_on_every_server() {
 }
 
 #[test]
-#[ignore = "make test-e2e"]
 fn snapshot_format_depends_on_the_client_and_every_format_is_restorable() {
     const GZIP: &[u8] = &[0x1f, 0x8b];
     let cluster = Cluster::bootstrapped();

@@ -47,7 +47,6 @@ fn cut(agent: &Agent, other: &Agent) {
 }
 
 #[test]
-#[ignore = "make test-e2e"]
 fn client_cache_and_watchers_fail_over_from_a_partitioned_leader() {
     if !in_own_network(
         "api::cut_off_server::client_cache_and_watchers_fail_over_from_a_partitioned_leader",
@@ -107,7 +106,6 @@ fn client_cache_and_watchers_fail_over_from_a_partitioned_leader() {
 }
 
 #[test]
-#[ignore = "make test-e2e"]
 fn a_client_that_cannot_reach_the_leader_is_served_through_a_follower() {
     if !in_own_network(
         "api::cut_off_server::a_client_that_cannot_reach_the_leader_is_served_through_a_follower",

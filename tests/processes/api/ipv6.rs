@@ -154,7 +154,6 @@ fn http(ip: IpAddr) -> Http {
 }
 
 #[test]
-#[ignore = "make test-e2e"]
 fn servers_on_an_ipv6_only_network_form_a_cluster() {
     if !in_own_network("api::ipv6::servers_on_an_ipv6_only_network_form_a_cluster") {
         return;
@@ -221,7 +220,6 @@ fn servers_on_an_ipv6_only_network_form_a_cluster() {
 
 /// IPv4 and IPv6 clients query an agent that listens on 0.0.0.0, first alone and then together with `::1`.
 #[test]
-#[ignore = "make test-e2e"]
 fn clients_of_both_families_reach_one_wildcard_address() {
     if !in_own_network("api::ipv6::clients_of_both_families_reach_one_wildcard_address") {
         return;

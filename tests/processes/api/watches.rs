@@ -351,7 +351,6 @@ fn tokens_with_the_same_permissions_share_a_list_of_another_datacenter() {
 }
 
 #[test]
-#[ignore = "make test-e2e"]
 fn tokens_share_a_copy_from_a_server_of_the_last_release() {
     let mut cluster = Cluster::new();
     cluster["A"].set_program(&released_agent(LAST_RELEASE));
@@ -360,7 +359,6 @@ fn tokens_share_a_copy_from_a_server_of_the_last_release() {
 }
 
 #[test]
-#[ignore = "make test-e2e"]
 fn blocking_queries_and_kv_pagination_work_with_agents_of_the_last_release() {
     for old in ["A", "B"] {
         let mut cluster = Cluster::new();

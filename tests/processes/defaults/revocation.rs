@@ -125,7 +125,6 @@ fn cache_and_blocking_queries_notice_a_revocation_while_their_server_is_frozen()
 }
 
 #[test]
-#[ignore = "make test-e2e"]
 fn client_takes_permissions_from_a_server_without_a_leader_only_as_a_last_resort() {
     if !in_own_network(
         "defaults::revocation::client_takes_permissions_from_a_server_without_a_leader_only_as_a_last_resort",
@@ -155,7 +154,6 @@ fn client_takes_permissions_from_a_server_without_a_leader_only_as_a_last_resort
 }
 
 #[test]
-#[ignore = "make test-e2e"]
 fn client_checks_an_extended_token_again_when_the_outage_ends() {
     if !in_own_network(
         "defaults::revocation::client_checks_an_extended_token_again_when_the_outage_ends",

@@ -143,7 +143,6 @@ fn create(folder: &Path, words: &[&str]) {
 }
 
 #[test]
-#[ignore = "make test-e2e"]
 fn public_address_is_refused_until_its_network_is_listed() {
     if !in_own_network("defaults::strangers::public_address_is_refused_until_its_network_is_listed")
     {
@@ -172,7 +171,6 @@ fn public_address_is_refused_until_its_network_is_listed() {
 }
 
 #[test]
-#[ignore = "make test-e2e"]
 fn gossip_key_admits_a_public_address_on_all_ports() {
     if !in_own_network("defaults::strangers::gossip_key_admits_a_public_address_on_all_ports") {
         return;
@@ -192,7 +190,6 @@ fn gossip_key_admits_a_public_address_on_all_ports() {
 }
 
 #[test]
-#[ignore = "make test-e2e"]
 fn certificate_admits_a_public_address_on_all_ports() {
     if !in_own_network("defaults::strangers::certificate_admits_a_public_address_on_all_ports") {
         return;

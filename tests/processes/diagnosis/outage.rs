@@ -331,7 +331,6 @@ fn agents_without_a_cluster_report_what_they_are_waiting_for() {
 }
 
 #[test]
-#[ignore = "make test-e2e"]
 fn a_server_with_a_full_disk_is_unhealthy_until_there_is_space() {
     if !tests::as_root() {
         return;

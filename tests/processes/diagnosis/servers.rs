@@ -162,7 +162,6 @@ fn the_suggested_remedy_restarts_the_first_server_without_the_bootstrap_flag() {
 }
 
 #[test]
-#[ignore = "make test-e2e"]
 fn status_reports_mixed_releases_during_an_upgrade() {
     let mut cluster = Cluster::new();
     cluster["C"].set_program(&released_agent(LAST_RELEASE));

@@ -198,7 +198,6 @@ fn readable_texts(transport: Transport) -> BTreeSet<(&'static str, Channel)> {
 }
 
 #[test]
-#[ignore = "make test-e2e"]
 fn encrypted_traffic_is_unreadable() {
     if in_own_network("security::wire::encrypted_traffic_is_unreadable") {
         assert_eq!(readable_texts(Transport::Encrypted), BTreeSet::new());
@@ -207,7 +206,6 @@ fn encrypted_traffic_is_unreadable() {
 
 /// Shows that the test above would find readable texts: the same agents send the same data.
 #[test]
-#[ignore = "make test-e2e"]
 fn plain_traffic_is_readable() {
     if in_own_network("security::wire::plain_traffic_is_readable") {
         let found = readable_texts(Transport::Plain);

@@ -42,7 +42,6 @@ fn wait_until_ready(agent: &Agent) {
 }
 
 #[test]
-#[ignore = "make test-e2e"]
 fn a_leader_with_a_full_disk_transfers_leadership_and_recovers_when_space_is_freed() {
     if !tests::as_root() {
         return;

@@ -90,7 +90,6 @@ fn agents_resync_their_services_after_each_restore_before_the_periodic_sync() {
 }
 
 #[test]
-#[ignore = "make test-e2e"]
 fn server_of_the_last_release_restores_a_snapshot_that_has_an_index_offset() {
     let mut cluster = Cluster::new();
     let file = cluster.path("state.snap").display().to_string();

@@ -145,7 +145,6 @@ fn a_server_without_file_descriptors_reports_it_and_recovers() {
 }
 
 #[test]
-#[ignore = "make test-e2e"]
 fn a_server_without_inodes_reports_it_and_recovers() {
     if !tests::as_root() {
         return;

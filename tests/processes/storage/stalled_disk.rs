@@ -75,7 +75,6 @@ fn a_disk_stall_during_a_vote_is_reported_and_fails_no_liveness_probe() {
 }
 
 #[test]
-#[ignore = "make test-e2e"]
 fn requests_that_wait_for_the_disk_block_neither_gossip_nor_other_requests() {
     const KEY: &str = "-encrypt=pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvDwy7Cu5s=";
     const NEW_KEY: &str = r#"{"Key": "HS5lJ+XuTlYKWaeGYyG+/A0MHPbMZJVpVw9mzKQmQ2Y="}"#;

@@ -76,19 +76,16 @@ fn assert_health_reaches_the_catalog(server: &Path, client: &Path) {
 }
 
 #[test]
-#[ignore = "make test-e2e"]
 fn a_client_reports_health_to_a_server_of_the_last_release() {
     assert_health_reaches_the_catalog(&released_agent(LAST_RELEASE), &binary("agent"));
 }
 
 #[test]
-#[ignore = "make test-e2e"]
 fn a_client_of_the_last_release_reports_health() {
     assert_health_reaches_the_catalog(&binary("agent"), &released_agent(LAST_RELEASE));
 }
 
 #[test]
-#[ignore = "make test-e2e"]
 fn a_client_keeps_its_services_and_checks_through_upgrades_and_downgrades() {
     let old = released_agent(LAST_RELEASE);
     let new = binary("agent");
@@ -119,7 +116,6 @@ fn a_client_keeps_its_services_and_checks_through_upgrades_and_downgrades() {
 }
 
 #[test]
-#[ignore = "make test-e2e"]
 fn check_failure_is_synced_to_a_server_of_the_last_release_after_token_deletion() {
     let cluster = start(&released_agent(LAST_RELEASE), &binary("agent"));
     register_api(&cluster);

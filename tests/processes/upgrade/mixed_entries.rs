@@ -116,7 +116,6 @@ fn wait_for_same_answers(cluster: &Cluster) {
 }
 
 #[test]
-#[ignore = "make test-e2e"]
 fn servers_of_both_releases_keep_the_same_state_under_writes_of_config_entries() {
     let mut random = Random::new(seed());
     let mut cluster = Cluster::new();

@@ -4,7 +4,6 @@ use serde_json::json;
 use tests::{Cluster, LAST_RELEASE, SERVERS, eventually, released_agent};
 
 #[test]
-#[ignore = "make test-e2e"]
 fn new_follower_and_client_answer_as_a_leader_of_the_previous_release_does() {
     let mut cluster = Cluster::new();
     cluster["A"].set_program(&released_agent(LAST_RELEASE));

@@ -172,7 +172,6 @@ fn version(agent: &Agent) -> String {
 }
 
 #[test]
-#[ignore = "make test-e2e"]
 fn servers_are_upgraded_and_downgraded_manually_under_load() {
     let old = released_agent(LAST_RELEASE);
     let new = binary("agent");
@@ -253,7 +252,6 @@ fn servers_are_upgraded_and_downgraded_manually_under_load() {
 }
 
 #[test]
-#[ignore = "make test-e2e"]
 fn server_that_cannot_read_the_data_becomes_a_peer_only_after_its_upgrade() {
     let mut cluster = Cluster::new();
     cluster["A"].start(&["-server", "-bootstrap"]);

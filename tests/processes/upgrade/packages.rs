@@ -41,7 +41,6 @@ fn systemd_never_gives_up_restarting_the_agent() {
 }
 
 #[test]
-#[ignore = "make test-e2e"]
 fn the_debian_package_protects_secrets_and_does_not_conflict_with_consuls_paths() {
     let folder = tempfile::tempdir().expect("room");
     let package = package(folder.path());
@@ -67,7 +66,6 @@ fn the_debian_package_protects_secrets_and_does_not_conflict_with_consuls_paths(
 }
 
 #[test]
-#[ignore = "make test-e2e"]
 fn the_debian_package_depends_on_what_its_service_and_its_binary_need() {
     let folder = tempfile::tempdir().expect("room");
     let mut field = Command::new("dpkg-deb");
@@ -76,7 +74,6 @@ fn the_debian_package_depends_on_what_its_service_and_its_binary_need() {
 }
 
 #[test]
-#[ignore = "make test-e2e"]
 fn publishing_reports_the_digests_of_images_and_chart() {
     let folder = tempfile::tempdir().expect("room");
     let digest = |digit: &str| format!("sha256:{}", digit.repeat(64));
@@ -118,7 +115,6 @@ fn dpkg(root: &Path, action: &str, package: &OsStr) {
 }
 
 #[test]
-#[ignore = "make test-e2e"]
 fn the_debian_package_starts_nothing_and_deletes_no_data() {
     let folder = tempfile::tempdir().expect("room");
     let package = package(folder.path());
@@ -166,7 +162,6 @@ fn the_debian_package_starts_nothing_and_deletes_no_data() {
 }
 
 #[test]
-#[ignore = "make test-e2e"]
 fn the_service_file_passes_systemd_analyze_verify() {
     let folder = tempfile::tempdir().expect("room");
     let file = folder.path().join(format!("{NAME}.service"));

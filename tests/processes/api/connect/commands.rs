@@ -160,7 +160,6 @@ fn nat_rules() -> String {
 }
 
 #[test]
-#[ignore = "make test-e2e"]
 fn traffic_of_a_network_namespace_is_redirected() {
     if !in_own_network("api::connect::commands::traffic_of_a_network_namespace_is_redirected") {
         return;

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use tests::{Output, binary};
 
-use super::local::LocalCluster;
+use tests::local_cluster::LocalCluster;
 
 /// Runs `operator local` in the cluster's directory without `--dir`, as the manual does.
 fn local(cluster: &LocalCluster, arguments: &[&str]) -> Output {
@@ -75,7 +75,6 @@ fn local_cluster_status_shows_pids_and_up_resumes_the_cluster_after_down() {
 }
 
 #[test]
-#[ignore = "make test-e2e"]
 fn output_is_coloured_only_on_a_terminal_with_no_color_unset() {
     let cluster = LocalCluster::new("{servers: 1}");
     let operator = binary("operator").display().to_string();

@@ -4,8 +4,8 @@ use std::fs;
 
 use tests::{eventually, run};
 
-use super::local::{LocalCluster, path};
 use crate::bootstrap::clone::copy;
+use tests::local_cluster::{LocalCluster, path};
 
 #[test]
 fn copied_cluster_directory_can_run_beside_the_original_only_after_cloning() {

@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 
 use tests::{Random, binary, eventually};
 
-use super::local::{LocalCluster, condition, kill};
+use tests::local_cluster::{LocalCluster, condition, kill};
 
 #[test]
 fn bootstrap_continues_after_killing_the_operator_at_every_step() {

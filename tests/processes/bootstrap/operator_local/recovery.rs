@@ -5,7 +5,7 @@ use std::fs;
 use serde_json::Value;
 use tests::{Http, eventually};
 
-use super::local::LocalCluster;
+use tests::local_cluster::LocalCluster;
 
 fn message(status: &Value) -> String {
     let conditions = status["conditions"].as_array().expect("conditions");

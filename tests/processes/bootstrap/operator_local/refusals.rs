@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 
 use tests::{Output, eventually, run};
 
-use super::local::LocalCluster;
+use tests::local_cluster::LocalCluster;
 
 #[test]
 fn invalid_input_is_reported_in_one_line_and_starts_no_agent() {
@@ -89,7 +89,7 @@ fn cluster_with_default_deny_acls_starts_only_if_the_spec_has_the_operators_toke
     assert_eq!(reply.expect("an answer").status, 403);
     let file = cluster.folder.path().join("state.snap");
     cluster
-        .operator("snapshot", &[super::local::path(&file)])
+        .operator("snapshot", &[tests::local_cluster::path(&file)])
         .success();
     cluster.operator("down", &[]).success();
 }

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use tests::{binary, run, source_path};
 
-use super::local::{LocalCluster, condition, path};
+use tests::local_cluster::{LocalCluster, condition, path};
 
 #[test]
 fn a_new_cluster_restores_a_snapshot_file_once() {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tests::{SlowDisk, eventually, holds, source_path};
 
-use super::local::LocalCluster;
+use tests::local_cluster::LocalCluster;
 
 /// Duration of the stall. It exceeds both the operator's timeout for an unresponsive agent and the watchdog's timeout for Raft.
 const PAUSE: Duration = Duration::from_secs(40);

@@ -349,7 +349,6 @@ fn enabling_acls_denies_no_request_in_either_restart_order() {
 }
 
 #[test]
-#[ignore = "make test-e2e"]
 fn acls_are_enabled_while_one_agent_runs_the_last_release() {
     for name in ["A", "D"] {
         let mut cluster = Cluster::new();
@@ -359,7 +358,6 @@ fn acls_are_enabled_while_one_agent_runs_the_last_release() {
 }
 
 #[test]
-#[ignore = "make test-e2e"]
 fn client_without_acls_passes_tokens_to_a_server_of_the_last_release() {
     let mut cluster = Cluster::new();
     cluster["A"].set_program(&released_agent(LAST_RELEASE));

@@ -111,7 +111,6 @@ fn a_wrong_key_or_a_damaged_file_gets_one_sentence_and_changes_nothing() {
 }
 
 #[test]
-#[ignore = "make test-e2e"]
 fn age_decrypts_our_snapshots_and_we_restore_what_it_encrypts() {
     let fixture = Fixture::new();
     let agent = &fixture.cluster["A"];
