@@ -1,7 +1,9 @@
 //! The Consul-compatible agent: consensus, gossip, state, HTTP API and command line.
 //!
 //! One process is either a *server*, which takes part in Raft and holds the state, or a *client*, which only
-//! gossips and forwards. This crate has the daemon, DNS and gRPC; `docs/internals/architecture.md` lists the others.
+//! gossips and forwards. This crate has `main` and the daemon; `docs/internals/architecture.md` lists the others.
+//!
+//! May use every group of `agent/`.
 
 pub mod cli;
 mod daemon;

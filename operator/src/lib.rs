@@ -3,6 +3,8 @@
 //! A driver observes a cluster, [`plan::plan`] chooses the next step as a pure function of the
 //! desired and the observed state, and the driver applies the step. This crate has the command line, and starts
 //! the controllers. `docs/internals/operator.md` explains the design, and lists the other crates.
+//!
+//! May use every crate of the operator, and the agent's groups from `host` down.
 
 pub mod cli;
 mod controllers;

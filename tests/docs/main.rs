@@ -4,6 +4,7 @@
 //! namespaces. docs/contributing.md describes how blocks are marked.
 
 mod coverage;
+mod layout;
 mod named_pages;
 mod page;
 mod references;

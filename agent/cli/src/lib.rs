@@ -6,6 +6,8 @@
 //!
 //! Exit codes are Consul's: 0 for success, 1 for a failure, 2 for a negative answer (`members -status` without a match),
 //! 127 for a missing or unknown command.
+//!
+//! May use the groups from `from-consul` down. A command reaches a running node only through its API.
 
 use agent_types::{escape, table};
 use std::ffi::OsString;

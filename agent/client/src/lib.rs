@@ -2,6 +2,8 @@
 //!
 //! It uses HTTP/1.1 over TCP, TLS or a Unix socket, reuses connections, and has a timeout for every step. It works with
 //! Consul's agents too.
+//!
+//! May use the group `base`.
 
 use std::borrow::Cow;
 use std::fmt;

@@ -1,5 +1,7 @@
-//! A running node. This crate starts and stops the node's tasks, and provides the handle that the HTTP API, DNS and the command
-//! line use.
+//! A running node. This crate starts and stops the node's tasks, and provides the handle that the HTTP API, DNS and gRPC
+//! use.
+//!
+//! May use the group `node` and those below it: `from-consul`, `host`, `cluster`, `data`, `client`, `base`.
 
 #![cfg_attr(
     test,

@@ -1,4 +1,6 @@
 //! The custom resources with their validation, and the names of the objects that belong to them.
+//!
+//! May use the agent's groups from `data` down, and no other crate of the operator.
 
 pub mod crd;
 pub mod k8s;

@@ -2,6 +2,8 @@
 //!
 //! This crate makes no decision about the cluster. It depends on no crate that defines the spec or an observation, so it cannot
 //! name either. It only follows the order of the plan, and stops where a write or one of its preconditions fails.
+//!
+//! May use `operator-kube` and `agent-client`.
 
 mod agents;
 mod managed_fields;

@@ -3,6 +3,8 @@
 //!
 //! A Job with the agent image does the work: its pod reads the credentials, accesses the storage
 //! and holds the snapshot in memory. It reports the result through its termination message.
+//!
+//! May use `operator-api` and `operator-plan`, but no client and no clock.
 
 pub mod data_copy;
 pub mod initial_restore;

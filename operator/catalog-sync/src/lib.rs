@@ -1,4 +1,4 @@
-//! The decisions of the catalog sync. Pure: `controller::catalog_sync` feeds them with watches and
+//! The decisions of the catalog sync. Pure: the crate in `controller/` feeds them with watches and
 //! carries them out.
 //!
 //! - `access`: a sync's permissions in Kubernetes and in Consul, and its ownership marks
@@ -8,6 +8,8 @@
 //! - `export`: the planner from Kubernetes to the catalog
 //! - `import`: the planner from the catalog to Kubernetes
 //! - `status`: builds the status from the progress
+//!
+//! May use `operator-api` and the agent's types, but no client and no clock.
 
 pub mod access;
 mod annotations;

@@ -10,6 +10,8 @@
 //! | `plan` | `Snapshot`, `Observation` | [`operator_apply::Plan`], `Intent` | pure |
 //! | [`operator_apply::apply`] | `Plan` | [`operator_apply::Outcome`] | writes |
 //! | `report` | all of the above | status, Events, requeue | pure |
+//!
+//! May use `operator-apply`, `operator-runtime` and the crates below them, but no other controller.
 
 mod reconcile;
 

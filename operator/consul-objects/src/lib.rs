@@ -11,6 +11,8 @@
 //! - `token`: renewal of tokens, and their Secrets
 //! - `auth_method`, `issuer`: logins of pods, and the keys that verify them
 //! - `failure`, `verdict`: the resource's conditions
+//!
+//! May use the operator's pure crates and the agent's group `data`, but no client and no clock.
 
 mod auth_method;
 mod content;

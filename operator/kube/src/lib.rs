@@ -1,4 +1,6 @@
 //! Access to the API server and to the agents in pods. All controllers and the kubectl plugin share this crate.
+//!
+//! May use `operator-driver` and the operator's pure crates, but nothing that needs Linux.
 
 pub mod addresses;
 pub mod agents;

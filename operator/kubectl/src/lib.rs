@@ -2,6 +2,8 @@
 //!
 //! It uses the credentials of the user, not those of the operator, so it can do no more than the
 //! user can.
+//!
+//! May use `operator-kube` and the operator's pure crates, but nothing that needs Linux, because it also runs on macOS.
 
 mod access;
 pub mod completion;

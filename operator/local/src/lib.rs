@@ -3,6 +3,8 @@
 //! The agents are independent processes and can outlive the operator. The driver finds them in `/proc` by their data directory
 //! and queries them over HTTP. It depends on no stored state: even the state of the bootstrap can be derived from the servers'
 //! data.
+//!
+//! May use `operator-driver` and the operator's pure crates, but not `operator-kube`.
 
 pub mod address;
 mod agent_http;

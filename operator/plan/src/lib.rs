@@ -1,6 +1,8 @@
 //! The operator's decisions about a cluster: an observation goes in, and the next step and the status come out.
 //!
-//! This crate has no client and no clock. Start reading at [`plan::plan`].
+//! Start reading at [`plan::plan`].
+//!
+//! May use `operator-api` and the agent's types, but no client and no clock.
 
 pub mod agent_config;
 pub mod autoscalers;

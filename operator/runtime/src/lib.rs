@@ -1,4 +1,6 @@
 //! Infrastructure that all controllers share: settings, watches, the reconcile queue, metrics and Events.
+//!
+//! May use `operator-kube` and the operator's pure crates, but no controller.
 
 mod events;
 pub mod metrics;

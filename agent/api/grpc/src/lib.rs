@@ -2,6 +2,8 @@
 //!
 //! `connection` speaks HTTP/2, `route` finds the handler of a method, and `call` converts between bodies and messages.
 //! `services` has the handlers of Consul's own services.
+//!
+//! May use the group `api` and those below it: `node`, `from-consul`, `host`, `cluster`, `data`, `client`, `base`.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -8,6 +8,8 @@
 //! `server/dispatch.rs` takes a request to its handler. There is no router library, because Consul matches the decoded path,
 //! answers a wrong method with its own body and `Allow` header, and labels metrics with the endpoint's path.
 //! HTTP/1 is implemented in `server/http1.rs`, which explains why. Paths outside the API belong to the web UI, in `pages.rs`.
+//!
+//! May use the group `api` and those below it: `node`, `from-consul`, `host`, `cluster`, `data`, `client`, `base`.
 
 #![cfg_attr(
     test,

@@ -2,6 +2,8 @@
 //!
 //! A writer needs only public keys, so whatever takes backups cannot read them. The kubectl plugin uses this crate, so it must
 //! compile on any Unix.
+//!
+//! May use only other crates of the group `base`.
 
 mod error;
 mod file;

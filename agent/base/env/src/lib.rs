@@ -4,6 +4,8 @@
 //! and timers come from `tokio::time`, which a simulation can pause and advance.
 //!
 //! This crate needs Linux. Crates that the kubectl plugin links use `agent-io` instead.
+//!
+//! May use only other crates of the group `base`.
 
 use std::sync::Arc;
 

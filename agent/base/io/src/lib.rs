@@ -1,6 +1,8 @@
 //! The part of a node's environment that a client needs too: outgoing connections, small files and randomness.
 //!
 //! The kubectl plugin links this crate, so it must compile for macOS. `agent-env` re-exports it, and adds the Linux-only parts.
+//!
+//! May use only other crates of the group `base`.
 
 pub mod bounded_file;
 mod descriptors;

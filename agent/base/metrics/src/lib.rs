@@ -1,5 +1,7 @@
 //! Counters, gauges and samples in 10-second windows, as in Consul. There is no global registry, because a simulation
 //! runs many nodes in one process.
+//!
+//! May use only other crates of the group `base`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

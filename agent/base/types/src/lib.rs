@@ -1,5 +1,7 @@
 //! Types that several crates share: HCL and JSON documents, durations, names, secrets, coordinates, format versions, PEM text,
 //! URLs, SPIFFE ids, tables, the snapshot file format, and the reloadable configuration keys. Pure.
+//!
+//! May use only other crates of the group `base`.
 
 pub mod access;
 pub mod alarm;

@@ -21,6 +21,8 @@
 //! - In a large pool nothing sends or stores the whole list in one piece: a join brings a sample, and lists are compared
 //!   in pages. The cost: a new member's list is complete a moment after its join.
 //! - A name is listed once: a dead member is removed as soon as a living member with another node id has its name.
+//!
+//! May use the group `cluster` and those below it: `data`, `client`, `base`.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -4,6 +4,8 @@
 //! MB, more than twice the memory limit of a whole idle server. openraft needs only one width, and the agent shows none of the
 //! statistics. So this crate has the same interface without tables. Remove it and its `[patch.crates-io]` entry once the
 //! published crate builds only the tables that are needed.
+//!
+//! May use no crate of this workspace, because openraft depends on it.
 
 use std::fmt;
 use std::marker::PhantomData;

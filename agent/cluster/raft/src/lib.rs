@@ -1,4 +1,6 @@
 //! Raft: openraft with this project's log store, snapshots, state machine and network.
+//!
+//! May use the group `cluster` and those below it: `data`, `client`, `base`.
 
 pub mod clone;
 pub mod codec;

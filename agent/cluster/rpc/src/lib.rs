@@ -1,4 +1,6 @@
 //! Requests that agents send to servers, their answers, and the types that these carry.
+//!
+//! May use the group `cluster` and those below it: `data`, `client`, `base`.
 
 pub mod call;
 mod cluster;

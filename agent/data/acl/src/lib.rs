@@ -2,6 +2,8 @@
 //!
 //! A *token* has *policies*, directly or through roles and identities. A policy is a list of [`Rules`]. The rules of a
 //! token and the default policy are combined in an [`Authorizer`]. Names, precedence and error texts are Consul's.
+//!
+//! May use the group `data` and those below it: `client`, `base`.
 
 #![allow(
     clippy::disallowed_methods,

@@ -1,8 +1,10 @@
 //! The certificate authority (CA) of the service mesh (Consul's Connect).
 //!
-//! The replicated state stores the CA's configuration and roots (`crate::state`). This module computes changes to them and signs
+//! The replicated state stores the CA's configuration and roots (`agent_state`). This crate computes changes to them and signs
 //! certificates, without a clock: callers pass the time and serial numbers. Private keys and signatures always use the operating
 //! system's randomness, even in a simulation, so that a key can never be derived from a seed.
+//!
+//! May use the group `data` and those below it: `client`, `base`.
 
 mod adopt;
 mod cert;

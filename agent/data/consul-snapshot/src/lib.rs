@@ -2,6 +2,8 @@
 //!
 //! An archive is decoded record by record. [`convert()`] collects the rows of this project's state, and reports the records that
 //! cannot be converted.
+//!
+//! May use the group `data` and those below it: `client`, `base`.
 
 mod archive;
 mod container;

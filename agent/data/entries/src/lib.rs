@@ -5,6 +5,8 @@
 //! of a cluster, and knows which of them refer to a name. The other modules derive their results from such a set.
 //!
 //! [`consistency`] and [`chain`] run while a command is applied. Servers of all releases must get the same results from them.
+//!
+//! May use the group `data` and those below it: `client`, `base`.
 
 // The model.
 mod field_paths;

@@ -3,6 +3,8 @@
 //! Example: `ServiceName == web and not ("v1" in ServiceTags or Node.Meta["my rack"] is empty)`. Expressions are checked
 //! against a [`schema`], so that an unknown field is an error instead of an empty result. A selector through a list matches
 //! if any element matches.
+//!
+//! May use the group `data` and those below it: `client`, `base`.
 
 mod check;
 mod eval;

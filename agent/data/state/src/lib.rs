@@ -3,6 +3,8 @@
 //!
 //! The leader proposes a [`Command`], Raft commits it, and every server applies it with [`Store::apply`]. [`Store::query`]
 //! answers a [`Query`] from one version of the tables. The functions in [`queries`] give each query the type of its result.
+//!
+//! May use the group `data` and those below it: `client`, `base`.
 
 pub mod encoding;
 pub mod queries;

@@ -2,6 +2,8 @@
 //!
 //! [`Config::build`] turns the registration of a proxy and [`Facts`] into resources in Envoy's JSON form, and reports which facts
 //! it needs. An [`Encoder`] turns the resources into protobuf. A [`Stream`] decides what to send, and when.
+//!
+//! May use the group `data` and those below it: `client`, `base`.
 
 // Inputs.
 pub mod admin_log;

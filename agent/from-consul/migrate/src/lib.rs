@@ -3,6 +3,8 @@
 //! [`Migration`] compares, copies and follows changes. The old cluster is accessed only through [`ReadOnly`], which sends only
 //! GET requests. Each kind of object is read into inventories (`read.rs`, `inventory.rs`, `catalog.rs`), a pure comparison
 //! decides what to write (`compare.rs`), and `objects.rs` writes it. Keys are compared in pieces instead (`keys.rs`).
+//!
+//! May use the group `from-consul` and those below it: `host`, `cluster`, `data`, `client`, `base`.
 
 mod catalog;
 mod compare;

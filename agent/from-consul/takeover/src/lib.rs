@@ -2,6 +2,8 @@
 //!
 //! Consul's Raft data and gossip snapshots move into [`FORMER`]. Its node ID, keyring and tokens are used where they are,
 //! and its services and checks are copied.
+//!
+//! May use the group `from-consul` and those below it: `host`, `cluster`, `data`, `client`, `base`.
 
 pub mod awaited;
 pub mod consul_raft;

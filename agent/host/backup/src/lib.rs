@@ -2,6 +2,8 @@
 //!
 //! A writer downloads a snapshot, checks it as a [`Verified`] and stores it at a [`Location`]. A [`Destination`] holds many
 //! snapshots: [`Storage`] rotates them, and a [`Listing`] describes them and chooses the newest.
+//!
+//! May use the group `host` and those below it: `cluster`, `data`, `client`, `base`.
 
 mod contents;
 mod destination;

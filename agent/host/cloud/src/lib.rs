@@ -1,6 +1,8 @@
 //! Cloud API clients: instance discovery for `retry_join`, and AWS credentials, which S3 uses too.
 //!
 //! The providers take the same arguments as in HashiCorp's go-discover. Errors contain no secrets, so they can be logged.
+//!
+//! May use the group `host` and those below it: `cluster`, `data`, `client`, `base`.
 
 use std::net::IpAddr;
 use std::sync::Arc;

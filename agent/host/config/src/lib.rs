@@ -4,6 +4,8 @@
 //! Precedence, lowest first: defaults, files in the order of the command line (a directory's files in lexical order),
 //! flags, `-hcl` fragments. A later scalar replaces an earlier one, lists are appended, blocks are merged key by key.
 //! Spellings, defaults and error texts are Consul's. The `keys` module defines how each key is handled.
+//!
+//! May use the group `host` and those below it: `cluster`, `data`, `client`, `base`.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,4 +1,6 @@
 //! Operations on the data directory of a stopped agent: finding its cluster and owner, and moving its Raft data aside.
+//!
+//! May use the group `host` and those below it: `cluster`, `data`, `client`, `base`.
 
 pub mod clone;
 pub mod consul_snapshot;

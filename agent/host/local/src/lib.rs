@@ -3,6 +3,8 @@
 //! `table.rs` holds the desired state: only what was registered with the agent. Three components reconcile against it: the data
 //! directory (`persistence.rs`), the check tasks (`run.rs`), and the catalog (`sync.rs`). The agent is authoritative for its own
 //! node, so unknown rows are removed from the catalog.
+//!
+//! May use the group `host` and those below it: `cluster`, `data`, `client`, `base`.
 
 #![cfg_attr(
     test,

@@ -2,6 +2,8 @@
 //!
 //! Every event names its module as the tracing target: `tracing::info!(target: "raft", ...)`. `line.rs` lists the modules, and
 //! treats events with any other target as library events.
+//!
+//! May use the group `host` and those below it: `cluster`, `data`, `client`, `base`.
 
 use std::io::{self, Write as _};
 use std::path::PathBuf;

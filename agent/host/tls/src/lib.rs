@@ -7,6 +7,8 @@
 //! server with a certificate accepts connections with and without TLS, unless `verify_incoming` requires TLS and a
 //! certificate. So a running cluster can be migrated without downtime: first install certificates everywhere, then enable
 //! `verify_outgoing`, then `verify_incoming`.
+//!
+//! May use the group `host` and those below it: `cluster`, `data`, `client`, `base`.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};

@@ -1,4 +1,6 @@
 //! Tasks of the leader: reconciles Raft peers and the catalog with gossip, and expires sessions, lock delays and tombstones.
+//!
+//! May use the group `node` and those below it: `from-consul`, `host`, `cluster`, `data`, `client`, `base`.
 
 mod acl;
 pub mod autopilot;

@@ -2,6 +2,8 @@
 //!
 //! Disk and network are in memory, and random numbers have a seed. Tests run with `start_paused = true`, so the clock advances
 //! only while every task waits. A test then never waits in real time, and the speed of the machine changes no result.
+//!
+//! May use the group `node` and those below it.
 
 #![expect(clippy::unwrap_used, reason = "only tests use this crate")]
 

@@ -1,4 +1,6 @@
 //! Controllers for snapshots, schedules and restores. `operator_backup` makes the decisions.
+//!
+//! May use `operator-runtime`, `operator-kube` and the operator's pure crates, but no other controller.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,6 +1,8 @@
 //! Runs one task for each `ConsulCatalogSync`. `operator_catalog_sync` makes the decisions.
 //!
 //! A task can be aborted safely at any point, so a changed spec simply replaces the task.
+//!
+//! May use `operator-runtime`, `operator-kube` and the operator's pure crates, but no other controller.
 
 mod clean_up;
 mod cluster;

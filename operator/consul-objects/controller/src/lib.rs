@@ -3,6 +3,8 @@
 //!
 //! Each reconcile reads the resource and its object in Consul. Agents do not report changes, so it is
 //! repeated every minute.
+//!
+//! May use `operator-runtime`, `operator-kube` and the operator's pure crates, but no other controller.
 
 mod apply;
 mod consul;
