@@ -142,7 +142,7 @@ profile:
 # The programs as `cargo install` builds them. BENCH=kube makes a Kubernetes of its own.
 ## Measures beside etcd, and writes the tables of docs/reference/benchmarks.md
 ## CONSUL=PATH: also beside that Consul binary; CONSUL_NOTE=TEXT: how it was built
-## BENCH=cluster, disk, failover, secure, kv, watchers, dns or catalog: prints one part of the summary
+## BENCH=cluster, disk, failover, kv, watchers, dns or catalog: prints one part of the summary
 ## BENCH=width, health, watches, large, production, mesh, hollow, kube or instructions: writes a table of its own
 bench: prepare
 	$(RELEASE) $(RELEASE_PROGRAMS) $(if $(filter instructions,$(BENCH)),--features rustix/use-libc-auxv)

@@ -23,33 +23,48 @@ pub(crate) use peer::{Etcd, build_etcd, etcd_version};
 /// The number of keys that the loads cycle through.
 const KEYS: usize = 20_000;
 
-/// A label, an operation and a number of connections. With one connection the figure is the latency, otherwise the throughput.
-type Load = (&'static str, Op, usize);
+/// A load, with the labels of its rows.
+struct Load {
+    label: &'static str,
+    /// The label with TLS and ACLs, if the load also runs that way.
+    secure_label: Option<&'static str>,
+    op: Op,
+    /// With one connection the figure is the latency, otherwise the throughput.
+    connections: usize,
+}
+
+impl Load {
+    const fn throughput(label: &'static str, op: Op) -> Self {
+        Self {
+            label,
+            secure_label: None,
+            op,
+            connections: 64,
+        }
+    }
+}
 
 const LOADS: [Load; 6] = [
-    ("KV writes, 64 connections", Op::Put, 64),
-    (
+    Load {
+        secure_label: Some("KV writes with TLS and ACLs, 64 connections"),
+        ..Load::throughput("KV writes, 64 connections", Op::Put)
+    },
+    Load::throughput(
         "KV writes through a follower, 64 connections",
         Op::ForwardedPut,
-        64,
     ),
-    ("KV write latency, 1 connection, median", Op::Put, 1),
-    ("KV reads, 64 connections", Op::Default, 64),
-    ("consistent KV reads, 64 connections", Op::Consistent, 64),
-    (
-        "stale KV reads from a follower, 64 connections",
-        Op::Stale,
-        64,
-    ),
-];
-
-const SECURE_LOADS: [Load; 2] = [
-    ("KV writes with TLS and ACLs, 64 connections", Op::Put, 64),
-    (
-        "KV reads with TLS and ACLs, 64 connections",
-        Op::Default,
-        64,
-    ),
+    Load {
+        label: "KV write latency, 1 connection, median",
+        secure_label: None,
+        op: Op::Put,
+        connections: 1,
+    },
+    Load {
+        secure_label: Some("KV reads with TLS and ACLs, 64 connections"),
+        ..Load::throughput("KV reads, 64 connections", Op::Default)
+    },
+    Load::throughput("consistent KV reads, 64 connections", Op::Consistent),
+    Load::throughput("stale KV reads from a follower, 64 connections", Op::Stale),
 ];
 
 type Peers = Vec<(Who, Box<dyn Peer>)>;
@@ -62,7 +77,7 @@ pub(crate) fn measure() -> Vec<Row> {
     if let Some(cluster) = consul_servers() {
         peers.push((Who::Consul, Box::new(Agents::new(cluster))));
     }
-    let mut rows = compare(&peers, &LOADS);
+    let mut rows = compare(&peers);
 
     peers.retain(|(who, _)| *who != Who::Consul);
     let keys = setting("BENCH_KV_KEYS", 1_000_000) as usize;
@@ -71,52 +86,58 @@ pub(crate) fn measure() -> Vec<Row> {
     rows
 }
 
-/// Reads and writes with TLS and ACLs.
-pub(crate) fn measure_secure() -> Vec<Row> {
-    let certificates = Certificates::create();
-    let mut peers: Peers = vec![(Who::Ours, Box::new(Agents::secure(None, &certificates)))];
-    if let Some(program) = consul() {
-        let agents = Agents::secure(Some(&program), &certificates);
-        peers.push((Who::Consul, Box::new(agents)));
-    }
-    compare(&peers, &SECURE_LOADS)
-}
-
 fn rounds() -> u64 {
     setting("BENCH_KV_ROUNDS", 3).max(1)
 }
 
-fn compare(peers: &Peers, loads: &[Load]) -> Vec<Row> {
-    for (_, peer) in peers {
+/// Runs all loads on `plain`, and some also on clusters with TLS and ACLs.
+fn compare(plain: &Peers) -> Vec<Row> {
+    let certificates = Certificates::create();
+    let mut secure: Peers = vec![(Who::Ours, Box::new(Agents::secure(None, &certificates)))];
+    if let Some(program) = consul() {
+        let agents = Agents::secure(Some(&program), &certificates);
+        secure.push((Who::Consul, Box::new(agents)));
+    }
+    for (_, peer) in plain.iter().chain(&secure) {
         peer.fill(0, KEYS);
     }
-    loads.iter().map(|load| take_turns(peers, *load)).collect()
+    LOADS
+        .iter()
+        .flat_map(|load| take_turns(plain, &secure, load))
+        .collect()
 }
 
-/// Puts a load on each system in turn, so that the machine's changing speed affects all of them.
-fn take_turns(peers: &Peers, (label, op, connections): Load) -> Row {
+/// Puts a load on each cluster in turn, so that the machine's changing speed affects all of them.
+fn take_turns(plain: &Peers, secure: &Peers, load: &Load) -> Vec<Row> {
     let plan = Plan {
-        op,
-        connections,
+        op: load.op,
+        connections: load.connections,
         seconds: setting("BENCH_KV_SECONDS", 2).max(1),
         keys: KEYS,
     };
-    let is_latency = connections == 1;
-    let mut row = row(label, if is_latency { "ms" } else { "/s" });
+    let unit = if load.connections == 1 { "ms" } else { "/s" };
+    let mut plain_row = row(load.label, unit);
+    let mut secure_row = load.secure_label.map(|label| row(label, unit));
     for _ in 0..rounds() {
-        for (who, peer) in peers {
-            let Some(reached) = peer.load(&plan) else {
-                continue;
-            };
-            let value = if is_latency {
-                reached.p50 / 1e3
-            } else {
-                reached.rate()
-            };
-            row = row
-                .with(*who, Figure::under_load([(value, reached.generator)]))
-                .overloaded_if(*who, peer.has_lost_leader());
-        }
+        plain_row = add_round(plain_row, plain, &plan);
+        secure_row = secure_row.map(|row| add_round(row, secure, &plan));
+    }
+    [plain_row].into_iter().chain(secure_row).collect()
+}
+
+fn add_round(mut row: Row, peers: &Peers, plan: &Plan) -> Row {
+    for (who, peer) in peers {
+        let Some(reached) = peer.load(plan) else {
+            continue;
+        };
+        let value = if plan.connections == 1 {
+            reached.p50 / 1e3
+        } else {
+            reached.rate()
+        };
+        row = row
+            .with(*who, Figure::under_load([(value, reached.generator)]))
+            .overloaded_if(*who, peer.has_lost_leader());
     }
     row
 }

@@ -49,12 +49,11 @@ const REQUEST_LIMIT: Duration = Duration::from_secs(20);
 type Part = (&'static str, fn() -> Vec<Row>);
 
 /// The parts of the summary table, which run when `BENCH` is not set.
-const SUMMARY: [Part; 8] = [
+const SUMMARY: [Part; 7] = [
     ("cluster", cluster::measure),
     // Runs early, because it fails without permission to trace processes.
     ("disk", slow_disk::measure),
     ("failover", failover::measure),
-    ("secure", kv::measure_secure),
     ("kv", kv::measure),
     ("watchers", waiting::measure),
     ("dns", dns::measure),
