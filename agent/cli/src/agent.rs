@@ -446,7 +446,7 @@ fn layer(flags: Flags) -> Result<Layer, Failure> {
 }
 
 #[cfg(test)]
-pub(crate) mod tests {
+mod tests {
     use super::*;
     use agent_config::{Bootstrap, Config, Machine};
 
@@ -455,7 +455,7 @@ pub(crate) mod tests {
         super::parse(&args)
     }
 
-    pub(crate) fn config(line: &str) -> Config {
+    fn config(line: &str) -> Config {
         let parsed = parse(line).expect("valid flags");
         let machine = Machine {
             hostname: "host".into(),

@@ -70,6 +70,14 @@ impl Failure {
         })
     }
 
+    /// The message, without the pointer to the help.
+    pub(crate) fn into_text(self) -> String {
+        match self {
+            Failure::Message(text) | Failure::Usage(text) => text,
+            Failure::Output(error) => error.to_string(),
+        }
+    }
+
     /// Returns a function that turns an error into a failure with this prefix.
     pub(crate) fn because<E: std::fmt::Display>(prefix: &str) -> impl FnOnce(E) -> Failure {
         move |error| Failure::Message(format!("{prefix}: {error}"))

@@ -1,6 +1,5 @@
 //! `agent migrate`.
 
-use std::io::Write as _;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -12,16 +11,14 @@ use super::child_process::StopSignals;
 use super::help::CONNECTION;
 use super::{CommandResult, Failure, Io, flags};
 use agent_client::Client;
-use agent_config::Config;
 use agent_env::{OsRandom, Random};
 use agent_migrate::{
-    CatalogScope, Kind, Migration, Options, Phase, ReadOnly, Side, Tallies, Target,
+    CatalogScope, Kind, Migration, Options, Phase, ReadOnly, Side, Tallies, Target, failed_count,
 };
 use screen::Screen;
 
 mod screen;
-mod summary;
-mod validate;
+pub(super) mod summary;
 
 /// Help text that is printed after the flags.
 const HELP: &str = "Kinds: policies, roles, auth-methods, binding-rules, tokens, config-entries, \
@@ -181,7 +178,7 @@ async fn migrate(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
         };
         out.write_all(text.as_bytes())?;
         let differs = mode == Mode::Verify && plan.iter().any(|(_, tally)| summary::differs(tally));
-        let (phase, text) = match (differs, failed(&plan)) {
+        let (phase, text) = match (differs, failed_count(&plan)) {
             (true, _) => (Phase::Failed, "the clusters differ".to_owned()),
             (false, 0) => (
                 Phase::Done,
@@ -200,7 +197,7 @@ async fn migrate(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
     }
     report(flags, Phase::Copying, "copying", &plan)?;
     let result = copy(flags, mode, &mut migration, &screen).await?;
-    let failed = failed(&result);
+    let failed = failed_count(&result);
     let text = if is_json {
         summary::json(&result)
     } else {
@@ -217,44 +214,6 @@ async fn migrate(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
     };
     report(flags, phase, &text, &result)?;
     Ok(u8::from(failed > 0))
-}
-
-/// Copies the datacenter of `config` as `migrate -prune` does, without asking for confirmation. Returns the number of objects
-/// that could not be copied.
-pub(super) async fn mirror(
-    from: Client,
-    to: Client,
-    config: &Config,
-    io: &mut Io<'_>,
-) -> Result<usize, Failure> {
-    let mut options = flags::parse::<Flags>(&["-prune".to_owned()])?.options()?;
-    if config.is_secondary() {
-        // Skip replicated objects in a secondary datacenter: writing them would go to the primary, which may have newer versions.
-        let replicated = [
-            Kind::Policies,
-            Kind::Roles,
-            Kind::ConfigEntries,
-            Kind::Intentions,
-        ];
-        options.kinds.retain(|kind| !replicated.contains(kind));
-        options.only_local_tokens = true;
-        if !config.acl.enable_token_replication {
-            options.kinds = vec![Kind::Queries, Kind::Nodes, Kind::Keys];
-        }
-    }
-
-    let random: Arc<dyn Random> = Arc::new(OsRandom);
-    let from = ReadOnly::new(from, Side::Old, Arc::clone(&random));
-    let mut progress = std::io::sink();
-    let screen = Screen::new(&mut progress);
-
-    let mut migration = Migration::new(from, Target::new(to, random), options, &screen);
-    migration.plan().await.map_err(message)?;
-
-    let result = migration.copy().await.map_err(message)?;
-    // Ignore write errors: the copy must complete even if nothing reads the output.
-    let _ = io.err.write_all(summary::brief(&result).as_bytes());
-    Ok(failed(&result))
 }
 
 /// Copies, and then follows changes if requested. During the copy, a signal aborts the command. While it follows changes, the
@@ -276,7 +235,7 @@ async fn copy(
     if mode != Mode::Follow {
         return Ok(copied);
     }
-    let text = match failed(&copied) {
+    let text = match failed_count(&copied) {
         0 => "everything was copied; following changes".to_owned(),
         n => format!("{n} objects could not be copied; following changes to the remaining objects"),
     };
@@ -295,11 +254,6 @@ async fn copy(
             Err(Failure::Message(text.to_owned()))
         }
     }
-}
-
-/// Number of objects that cannot be copied.
-fn failed(tallies: &Tallies) -> usize {
-    tallies.iter().map(|(_, tally)| tally.failed.len()).sum()
 }
 
 fn message(error: agent_migrate::Error) -> Failure {
@@ -362,7 +316,6 @@ impl Flags {
             prunes: flags::on(self.prune),
             only_local_tokens: false,
             is_preview: flags::on(self.dry_run) || flags::on(self.verify),
-            validate: validate::refusal,
         })
     }
 

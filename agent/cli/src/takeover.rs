@@ -1,44 +1,21 @@
 //! `agent takeover`: replaces Consul in its own data directories. `docs/internals/takeover.md` has the protocol.
 
 use std::path::PathBuf;
-use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::api::ApiFlags;
 use super::help::Example as _;
-use super::{CommandResult, Failure, Io, flags};
-use agent_client::Client;
-use agent_env::Env;
-use agent_takeover as takeover;
+use super::migrate::summary;
+use super::{CommandResult, Failure, Io, agent, flags};
+use agent_config::Options;
+use agent_migrate::Tallies;
+use agent_takeover_steps::{self as steps, Observer, Step, Unit};
 use agent_types::duration::GoDuration;
-use agent_types::escape;
-use back::Verb;
-use consul::Consul;
-use unit::Unit;
-
-mod arm;
-mod back;
-mod board;
-mod consul;
-mod copy;
-mod decide;
-mod fallback;
-mod host;
-mod invocation;
-mod manual;
-mod prepare;
-mod rehearsal;
-mod scratch;
-mod swap;
-mod unit;
 
 /// Environment variable with which tests replace the root directory `/` in the paths of unit files and takeover records.
 const ROOT: &str = "AGENT_TAKEOVER_ROOT";
-
-/// Maximum number of hosts listed in a message.
-const NAMES_MAX: usize = 20;
 
 #[derive(Subcommand)]
 #[command(defer = true)]
@@ -174,43 +151,36 @@ struct StepFlags {
     wait: GoDuration,
 }
 
-/// The settings of a step that controls Consul's unit.
-struct Step {
-    /// HTTP client for the local agent, which may be Consul or this agent.
-    client: Client,
-    token: Option<String>,
-    unit: Unit,
-    wait: Duration,
-    ignores_clients: bool,
-    ignores_datacenters: bool,
-    ignores_servers: bool,
-    skips_checks: bool,
-    is_forced: bool,
-}
-
 /// Runs the command.
 pub(super) async fn run(command: Command, io: &mut Io<'_>) -> CommandResult {
-    let env = Env::real();
     let result = match command {
-        Command::Prepare(flags) => prepare::prepare(&env, flags, io).await,
+        Command::Prepare(flags) => {
+            let client = flags.consul.api.client(io)?;
+            let data_dir = flags.consul.data_dir.as_deref();
+            steps::prepare(client, data_dir, flags::on(flags.force), parse_flags, io).await
+        }
         Command::Save(flags) => {
-            return manual::save(&env, &flags.consul.connect(io).await?, io).await;
+            let client = flags.consul.api.client(io)?;
+            steps::save(client, flags.consul.data_dir.as_deref()).await
         }
-        Command::Undo(flags) => return manual::undo(&env, flags, io).await,
-        Command::Arm(flags) => arm::arm(&flags.step.load(io)?, io).await,
-        Command::Watch(flags) => {
-            let step = flags.step.load(io)?;
-            arm::watch(&step.unit, step.wait, io).await
+        Command::Undo(flags) => {
+            let Some(directory) = flags.data_dir.filter(|path| path.is_dir()) else {
+                let text = "-data-dir must name the agent's data directory";
+                return Err(Failure::Usage(text.to_owned()));
+            };
+            steps::undo(&directory, flags::on(flags.force)).await
         }
+        Command::Arm(flags) => steps::arm(&flags.step.load(io)?, io).await,
+        Command::Watch(flags) => steps::watch(&flags.step.load(io)?, io).await,
         Command::Swap(flags) => {
             let step = Step {
                 ignores_clients: flags::on(flags.ignore_clients),
                 is_forced: flags::on(flags.force),
                 ..flags.step.load(io)?
             };
-            swap::swap(&step).await
+            steps::swap(&step).await
         }
-        Command::Cancel(flags) => back::run(Verb::Cancel, &flags.step.load(io)?, io).await,
+        Command::Cancel(flags) => steps::cancel(&flags.step.load(io)?, io).await,
         Command::Back(flags) => {
             let step = Step {
                 skips_checks: flags::on(flags.skip_checks),
@@ -220,17 +190,11 @@ pub(super) async fn run(command: Command, io: &mut Io<'_>) -> CommandResult {
                 is_forced: flags::on(flags.force),
                 ..flags.step.load(io)?
             };
-            back::run(Verb::Back, &step, io).await
+            steps::back(&step, io).await
         }
     };
     writeln!(io.out, "{}", result?)?;
     Ok(0)
-}
-
-impl ConsulFlags {
-    async fn connect(self, io: &mut Io<'_>) -> Result<Consul, Failure> {
-        Consul::find(self.api.client(io)?, self.data_dir.as_deref()).await
-    }
 }
 
 impl StepFlags {
@@ -242,8 +206,9 @@ impl StepFlags {
         Ok(Step {
             token: self.api.load_token(io)?,
             client: self.api.client(io)?,
-            unit: Unit::new(&self.unit, root.into())?,
+            unit: Unit::new(&self.unit, root.into()).ok_or_else(|| invalid_unit(&self.unit))?,
             wait: self.wait.0,
+            parse_flags,
             ignores_clients: false,
             ignores_datacenters: false,
             ignores_servers: false,
@@ -253,39 +218,31 @@ impl StepFlags {
     }
 }
 
-fn ensure(holds: bool, message: impl FnOnce() -> String) -> Result<(), Failure> {
-    holds
-        .then_some(())
-        .ok_or_else(|| Failure::Message(message()))
+fn parse_flags(args: &[String]) -> Result<Options, String> {
+    agent::parse(args).map_err(Failure::into_text)
 }
 
-/// Adds the next step to the message of a failure.
-fn with_next(next: &str) -> impl FnOnce(Failure) -> Failure {
-    move |failure| match failure {
-        Failure::Message(text) => {
-            let text = text.trim_end_matches(['.', ' ']);
-            Failure::Message(format!("{text}.\nNext: {next}"))
+fn invalid_unit(name: &str) -> Failure {
+    let name = name.strip_suffix(".service").unwrap_or(name);
+    Failure::Usage(format!("-unit: {name:?} is not the name of a systemd unit"))
+}
+
+impl Observer for Io<'_> {
+    fn warn(&mut self, text: &str) {
+        Io::warn(self, text);
+    }
+
+    fn copied(&mut self, result: &Tallies) {
+        // Ignore write errors: the step must complete even if nothing reads the output.
+        let _ = self.err.write_all(summary::brief(result).as_bytes());
+    }
+}
+
+impl From<steps::Error> for Failure {
+    fn from(error: steps::Error) -> Self {
+        match error {
+            steps::Error::Lock(error) => error.into(),
+            error => Self::Message(error.to_string()),
         }
-        other => other,
-    }
-}
-
-/// The output of a step on a host that already runs this agent.
-fn swapped(node: &str) -> String {
-    format!("{node} is swapped.\nNext: run 'agent status'.")
-}
-
-fn names(hosts: &[String]) -> String {
-    let (shown, rest) = hosts.split_at(hosts.len().min(NAMES_MAX));
-    let shown = escape::lines(&shown.join(", ")).to_string();
-    match rest.len() {
-        0 => shown,
-        more => format!("{shown} and {more} more"),
-    }
-}
-
-impl From<takeover::Error> for Failure {
-    fn from(error: takeover::Error) -> Self {
-        Self::Message(format!("Error: {error}"))
     }
 }

@@ -1,20 +1,14 @@
 //! `agent validate`: validates configuration files, and the flags of an agent.
 
-use std::io::ErrorKind;
-use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 
 use super::snapshot::report::{write_failure, write_text};
 use super::{Binary, CommandResult, Failure, Io, agent, flags, version};
-use agent_config::service_definition::{CheckDefinition, RawDefinition};
-use agent_config::{self as config, Config, HttpAddress, Machine};
-use agent_local as local;
+use agent_config::{self as config, Machine};
 use agent_tls::expiry::{certificate_files, date};
-use agent_tls::{Defect, Tls};
-
-const FAILED: &str = "Config validation failed";
+use agent_validate::{Error, FAILED, check_host, check_tls, is_missing_file};
 
 /// Validates configuration files and directories, and the files that they refer to, without
 /// starting an agent. Also takes the flags of an agent, and validates them with the files.
@@ -79,28 +73,6 @@ impl FromArgMatches for AgentFlags {
     }
 }
 
-/// Why an agent with a valid configuration would not start on this machine.
-#[derive(Debug, thiserror::Error)]
-enum StartError {
-    #[error("data_dir: {} is not a directory", .0.display())]
-    DataDirIsFile(PathBuf),
-    #[error("{key}: the directory of {} does not exist", path.display())]
-    MissingDirectory { key: &'static str, path: PathBuf },
-    #[error("{key}: {} is a directory", path.display())]
-    FileIsDirectory { key: &'static str, path: PathBuf },
-    #[error(
-        "ports.{key} on {address} conflicts with ports.{other_key} on {other_address}: change a port or an address"
-    )]
-    PortConflict {
-        key: &'static str,
-        address: SocketAddr,
-        other_key: &'static str,
-        other_address: SocketAddr,
-    },
-    #[error(transparent)]
-    Definition(#[from] local::Error),
-}
-
 /// Runs the command.
 pub(super) fn run(flags: Flags, io: &mut Io<'_>, binary: &Binary) -> CommandResult {
     if flags::on(flags.keys) {
@@ -132,16 +104,15 @@ fn validate(flags: &Flags, io: &mut Io<'_>, binary: &Binary) -> CommandResult {
 
     let mut warnings = loaded.warnings;
     // Without `-report`, missing TLS files are only a warning, because installation scripts validate before they install the
-    // certificates. With `-report` they are an error: every release of the operator passes that flag, and restarts agents if the
-    // check passes.
+    // certificates. With `-report` they are an error: the operator passes that flag, and restarts agents if the check passes.
     let may_lack_files = flags.report.is_none();
-    match Tls::load(&loaded.config) {
-        Err(error) if may_lack_files && is_missing_file(&error) => io.warn(format!(
+    match check_tls(&loaded.config) {
+        Err(Error::Tls(error)) if may_lack_files && is_missing_file(&error) => io.warn(format!(
             "TLS was not checked, and the agent will not start until its files are installed: {error}"
         )),
-        tls => warnings.extend(check_tls(tls)?.defect().map(|defect| defect.to_string())),
+        tls => warnings.extend(tls?.defect().map(|defect| defect.to_string())),
     }
-    check_start(&loaded.config).map_err(Failure::because(FAILED))?;
+    check_host(&loaded.config)?;
 
     if let Some(file) = &flags.report {
         write_text(file, &version::document(binary).to_string())?;
@@ -164,139 +135,9 @@ fn validate(flags: &Flags, io: &mut Io<'_>, binary: &Binary) -> CommandResult {
     Ok(0)
 }
 
-/// Checks a configuration against the files of this machine, and returns its certificates.
-pub(super) fn check(config: &Config) -> Result<Tls, Failure> {
-    let tls = check_tls(Tls::load(config))?;
-    check_start(config).map_err(Failure::because(FAILED))?;
-    Ok(tls)
-}
-
-fn is_missing_file(error: &agent_tls::Error) -> bool {
-    matches!(error, agent_tls::Error::Read { source, .. } if source.kind() == ErrorKind::NotFound)
-}
-
-/// Checks that the certificates could be loaded, and that their CA is usable.
-fn check_tls(loaded: Result<Tls, agent_tls::Error>) -> Result<Tls, Failure> {
-    let tls = loaded.map_err(Failure::because(FAILED))?;
-    // Treat an issuer that lacks `CA:TRUE` or has expired as an error. Releases up to 0.4.0 accept such an issuer, so an agent
-    // that works today would be disconnected from the cluster by an upgrade.
-    if let Some(defect @ (Defect::NoCa(_) | Defect::ExpiredCa(_))) = tls.defect() {
-        return Err(Failure::because(FAILED)(defect));
-    }
-    Ok(tls)
-}
-
-/// Checks the requirements for starting on this machine, other than certificates and free ports.
-fn check_start(config: &Config) -> Result<(), StartError> {
-    let mut folders = config.data_dir.ancestors();
-    if let Some(found) = folders.find(|path| path.exists())
-        && !found.is_dir()
-    {
-        return Err(StartError::DataDirIsFile(found.to_owned()));
-    }
-
-    let files = [
-        ("log_file", &config.log.file),
-        ("pid_file", &config.pid_file),
-    ];
-    let files = files
-        .into_iter()
-        .filter_map(|(key, path)| Some((key, path.as_ref()?)));
-    let addresses = config.http.iter().chain(&config.https);
-    let sockets = addresses.filter_map(|address| match address {
-        HttpAddress::Unix(path) => Some(("addresses", path)),
-        HttpAddress::Tcp(_) => None,
-    });
-
-    for (key, path) in files.chain(sockets) {
-        // If `log_file` is a directory, the agent chooses the file name.
-        let is_folder = key == "log_file" && path.to_string_lossy().ends_with('/');
-        let folder = if is_folder {
-            Some(path.as_path())
-        } else {
-            path.parent()
-        };
-        // The directory need not exist yet if it is the data directory or one of its parents, because the agent creates those at
-        // startup. The empty path, which means the current directory, counts as such a parent.
-        if folder.is_some_and(|folder| !folder.is_dir() && !config.data_dir.starts_with(folder)) {
-            return Err(StartError::MissingDirectory {
-                key,
-                path: path.clone(),
-            });
-        }
-        if path.is_dir() && !is_folder {
-            return Err(StartError::FileIsDirectory {
-                key,
-                path: path.clone(),
-            });
-        }
-    }
-
-    check_listeners(config)?;
-    Ok(check_definitions(config)?)
-}
-
-/// Checks that no two listeners have the same TCP address.
-fn check_listeners(config: &Config) -> Result<(), StartError> {
-    let mut listeners = vec![("serf_lan", config.gossip_bind())];
-    listeners.extend(config.server.then_some(("server", config.rpc_bind())));
-    listeners.extend(config.wan_bind().map(|address| ("serf_wan", address)));
-    listeners.extend(config.dns.addresses.iter().map(|address| ("dns", *address)));
-    for (key, addresses) in [
-        ("http", &config.http),
-        ("https", &config.https),
-        ("grpc", &config.grpc.addresses),
-        ("grpc_tls", &config.grpc.tls_addresses),
-    ] {
-        for address in addresses {
-            if let HttpAddress::Tcp(address) = address {
-                listeners.push((key, *address));
-            }
-        }
-    }
-
-    while let Some((key, a)) = listeners.pop() {
-        for &(other, b) in &listeners {
-            let has_wildcard = a.ip().is_unspecified() || b.ip().is_unspecified();
-            let overlaps = a.ip() == b.ip() || (has_wildcard && a.is_ipv4() == b.is_ipv4());
-            if overlaps && a.port() == b.port() {
-                return Err(StartError::PortConflict {
-                    key,
-                    address: a,
-                    other_key: other,
-                    other_address: b,
-                });
-            }
-        }
-    }
-    Ok(())
-}
-
-/// Checks the settings on which services and checks depend.
-fn check_definitions(config: &Config) -> Result<(), local::Error> {
-    let mut ids = Vec::new();
-    let mut checks = Vec::new();
-    for raw in &config.services {
-        for own in raw.services()? {
-            ids.push(own.service.id);
-            checks.extend(own.checks);
-        }
-    }
-
-    for check in config.checks.iter().map(RawDefinition::to_check) {
-        let check = check?;
-        if !check.service_id.is_empty() && !ids.contains(&check.service_id) {
-            return Err(local::Error::NoService(check.service_id));
-        }
-        checks.push(check);
-    }
-
-    let settings = &config.check_settings;
-    let allowed = settings.enable_script_checks || settings.enable_local_script_checks;
-    if !allowed && checks.iter().any(CheckDefinition::runs_program) {
-        Err(local::Error::NoScriptsInFiles)
-    } else {
-        Ok(())
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        Self::Message(error.to_string())
     }
 }
 

@@ -71,7 +71,7 @@ pub(super) fn result(result: &Tallies) -> String {
 }
 
 /// Formats the number of writes, and the objects that failed.
-pub(super) fn brief(result: &Tallies) -> String {
+pub(crate) fn brief(result: &Tallies) -> String {
     let writes = |(_, tally): &(Kind, Tally)| {
         tally.created.count + tally.changed.count + tally.deleted.count
     };

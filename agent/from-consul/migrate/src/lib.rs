@@ -23,15 +23,16 @@ mod retry;
 mod sessions;
 mod side;
 mod tally;
+mod validate;
 mod wildcards;
 
 pub use catalog::CatalogScope;
 pub use kind::{Kind, ParseKindsError};
-pub use migration::{Migration, Options, Validate};
+pub use migration::{Migration, Options};
 pub use object::Omission;
 pub use report::{Phase, report};
 pub use side::{ReadOnly, Side, Target};
-pub use tally::{Names, Observer, Tallies, Tally};
+pub use tally::{Names, Observer, Tallies, Tally, failed_count};
 
 /// Why a migration ended. The messages are for users.
 #[derive(Debug, thiserror::Error)]

@@ -24,9 +24,6 @@ const FAILURE_PAUSE: Duration = Duration::from_secs(5);
 /// Polling interval for lists that do not support blocking queries.
 const POLL_PAUSE: Duration = Duration::from_secs(10);
 
-/// Returns why the new side would reject an object, as far as that is known without writing it.
-pub type Validate = fn(Kind, &serde_json::Value) -> Option<String>;
-
 /// The options of a migration.
 #[derive(Debug, Clone)]
 pub struct Options {
@@ -44,8 +41,6 @@ pub struct Options {
     pub only_local_tokens: bool,
     /// Whether this is a dry run that ends after [`Migration::plan`], which then has to read all keys itself.
     pub is_preview: bool,
-    /// Validates objects for [`Migration::plan`].
-    pub validate: Validate,
 }
 
 /// A migration from one cluster to another.
@@ -290,7 +285,6 @@ impl<'a> Migration<'a> {
             follows_agents_only: self.options.follows
                 && self.options.scope == CatalogScope::All
                 && self.options.kinds == [Kind::Nodes],
-            validate: self.options.validate,
             observer: self.observer,
         }
     }

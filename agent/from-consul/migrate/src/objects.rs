@@ -16,7 +16,7 @@ use crate::read::{Listing, list};
 use crate::request::request;
 use crate::retry::{FIRST_PAUSE, LONGEST_PAUSE, OUTAGE_TIME_MAX};
 use crate::side::{ReadOnly, Refusal, Target};
-use crate::{Error, Kind, Observer, Omission, Tally, Validate, wildcards};
+use crate::{Error, Kind, Observer, Omission, Tally, validate, wildcards};
 
 /// How many objects are written at once.
 const WRITES_AT_ONCE: usize = 16;
@@ -33,7 +33,6 @@ pub(crate) struct Objects<'a> {
     /// external services are more recent.
     pub(crate) follows_agents_only: bool,
     pub(crate) observer: &'a dyn Observer,
-    pub(crate) validate: Validate,
 }
 
 /// The state of the old side at the last copy.
@@ -99,7 +98,7 @@ impl Objects<'_> {
         let mut refused = Vec::new();
         for write in &comparison.writes {
             let object = old.objects.get(write.name);
-            match object.and_then(|object| (self.validate)(self.kind, &object.value)) {
+            match object.and_then(|object| validate::refusal(self.kind, &object.value)) {
                 Some(reason) => refused.push((write.name.to_owned(), Refusal::lasting(reason))),
                 None => add(&mut planned, write, &old),
             }
@@ -240,7 +239,7 @@ impl Objects<'_> {
                 // the source does not mean that they were deleted.
                 object.is_maintained = old.left_out.iter().all(|omission| {
                     omission.name != *name && Some(&omission.name) != object.parent.as_ref()
-                }) && (self.validate)(self.kind, &object.value).is_none();
+                }) && validate::refusal(self.kind, &object.value).is_none();
             }
         }
         Ok((old, new))

@@ -110,6 +110,11 @@ pub trait Observer {
     fn note(&self, text: &str);
 }
 
+/// Number of objects that cannot be copied.
+pub fn failed_count(tallies: &Tallies) -> usize {
+    tallies.iter().map(|(_, tally)| tally.failed.len()).sum()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

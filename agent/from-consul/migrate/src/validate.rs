@@ -1,14 +1,14 @@
-//! Finds the objects that an agent of this version refuses, for `-dry-run`. Pure.
+//! Finds the objects that an agent of this version refuses, without writing them. Pure.
 
 use serde_json::Value;
 
+use crate::Kind;
 use agent_acl::Rules;
 use agent_acl::login::AuthMethodConfig;
 use agent_entries as entries;
-use agent_migrate::Kind;
 
 /// Why the new cluster would reject an object, regardless of its current contents.
-pub(super) fn refusal(kind: Kind, object: &Value) -> Option<String> {
+pub(crate) fn refusal(kind: Kind, object: &Value) -> Option<String> {
     let text = |field: &str| object[field].as_str().unwrap_or_default();
     match kind {
         Kind::Policies => Some(Rules::parse(text("Rules")).err()?.to_string()),

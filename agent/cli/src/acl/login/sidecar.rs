@@ -58,7 +58,9 @@ impl Sidecar<'_, '_> {
     /// the sink file.
     fn client(&mut self) -> Result<Client, String> {
         let client = self.flags.api.client_without_token(self.io);
-        Ok(client.map_err(message)?.with_timeout(REQUEST_TIME_MAX))
+        Ok(client
+            .map_err(Failure::into_text)?
+            .with_timeout(REQUEST_TIME_MAX))
     }
 
     /// Sends a request that needs no permission, and returns whether its token was accepted. Errors start with `failed`.
@@ -88,7 +90,7 @@ impl Logins for Sidecar<'_, '_> {
         };
         let token = exchange(flags, self.meta.clone(), &call)
             .await
-            .map_err(message)?;
+            .map_err(Failure::into_text)?;
 
         let secret = text(&token, "SecretID").to_owned();
         let sink = &flags.token_sink_file;
@@ -134,13 +136,6 @@ fn replace(sink: &str, secret: &str) -> io::Result<()> {
     let temporary = format!("{sink}.tmp");
     write(&temporary, secret)?;
     fs::rename(temporary, sink)
-}
-
-fn message(failure: Failure) -> String {
-    match failure {
-        Failure::Message(text) | Failure::Usage(text) => text,
-        Failure::Output(error) => error.to_string(),
-    }
 }
 
 #[cfg(test)]

@@ -6,14 +6,12 @@ use std::time::Duration;
 use tokio::time::sleep;
 use uuid::Uuid;
 
-use super::board::Board;
-use super::consul::{Consul, swapped_node};
-use super::fallback::{self, Baseline};
-use super::host::{Host, Mode, POLL_INTERVAL, Phase, Record, retry};
-use super::invocation::consul_pid;
-use super::unit::Unit;
-use super::{Step, ensure, swapped};
-use crate::{Failure, Io, validate};
+use crate::board::Board;
+use crate::consul::{Consul, swapped_node};
+use crate::fallback::{self, Baseline};
+use crate::host::{Host, Mode, POLL_INTERVAL, Phase, Record, retry};
+use crate::invocation::consul_pid;
+use crate::{Error, Observer, Step, ensure, swapped};
 use agent_env::Env;
 use agent_local::consul_files::Registrations;
 use agent_takeover::progress::{self, Greeting, Seen};
@@ -23,9 +21,9 @@ use agent_takeover::{self as takeover, plan};
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Records how Consul runs on this host. On a client, also starts the unit that runs [`watch`].
-pub(super) async fn arm(step: &Step, io: &mut Io<'_>) -> Result<String, Failure> {
+pub async fn arm(step: &Step, observer: &mut dyn Observer) -> Result<String, Error> {
     let unit = &step.unit;
-    let mut host = Host::discover(unit, step.wait).await?;
+    let mut host = Host::discover(step).await?;
     let node = host.record.node.clone();
     let next = "Next: when all hosts are armed, run 'agent takeover swap' on all servers at once.";
     if let Some(record) = Record::read(unit)? {
@@ -37,7 +35,7 @@ pub(super) async fn arm(step: &Step, io: &mut Io<'_>) -> Result<String, Failure>
                 return Ok(format!("{node} is armed.\n{next}"));
             }
             Phase::Swapped => return Ok(swapped(&node)),
-            Phase::Returning | Phase::Resuming => return Err(super::back::unfinished(&node)),
+            Phase::Returning | Phase::Resuming => return Err(crate::back::unfinished(&node)),
         }
     } else if let Ok(Some(node)) = swapped_node(&step.client).await {
         return Ok(swapped(&node));
@@ -55,7 +53,7 @@ pub(super) async fn arm(step: &Step, io: &mut Io<'_>) -> Result<String, Failure>
     })?;
 
     for bound in unit.bound()? {
-        io.warn(format!("Warning on {node}: the swap restarts {bound}, because systemd stops it together with Consul."));
+        observer.warn(&format!("Warning on {node}: the swap restarts {bound}, because systemd stops it together with Consul."));
     }
 
     host.record.baseline = Some(Baseline::take(&host, step));
@@ -70,7 +68,7 @@ pub(super) async fn arm(step: &Step, io: &mut Io<'_>) -> Result<String, Failure>
 
 /// Restores this host's `armed/` key, which a failed `prepare` may have deleted. Does so only if the host's last `swap` ended
 /// before any server stopped Consul.
-async fn restore_key(host: &Host<'_>, step: &Step) -> Result<(), Failure> {
+async fn restore_key(host: &Host<'_>, step: &Step) -> Result<(), Error> {
     let seen = host.see_servers().await;
     if host.unit.is_switched() || seen.iter().any(|seen| matches!(seen, Seen::Agent(_))) {
         return Ok(());
@@ -80,7 +78,7 @@ async fn restore_key(host: &Host<'_>, step: &Step) -> Result<(), Failure> {
 }
 
 /// Checks that the unit can switch from the running Consul to this binary, and back.
-pub(super) fn check(host: &Host<'_>, consul: &Consul) -> Result<(), Failure> {
+pub(crate) fn check(host: &Host<'_>, consul: &Consul) -> Result<(), Error> {
     let Record {
         node, directory, ..
     } = &host.record;
@@ -132,7 +130,8 @@ pub(super) fn check(host: &Host<'_>, consul: &Consul) -> Result<(), Failure> {
 }
 
 /// Waits until a server of this client's cluster is swapped and serving, and then swaps the client.
-pub(super) async fn watch(unit: &Unit, wait: Duration, io: &mut Io<'_>) -> Result<String, Failure> {
+pub async fn watch(step: &Step, observer: &mut dyn Observer) -> Result<String, Error> {
+    let unit = &step.unit;
     let env = Env::real();
     let mut turn = env.random.next_u64() as usize;
     let mut reported = String::new();
@@ -146,15 +145,14 @@ pub(super) async fn watch(unit: &Unit, wait: Duration, io: &mut Io<'_>) -> Resul
         let greeting = progress::greeting(&env, server.address).await.ok();
         if greeting == Some(Greeting::Serving) && !record.has_failed_prepare() {
             // This reads the configuration again: certificates and keys may have been replaced since `arm`.
-            let host = Host::open(unit, wait).await?;
+            let host = Host::open(step).await?;
             let Some(mut host) = host.filter(|host| is_armed(&host.record)) else {
                 break;
             };
             let obstacle = match progress::see(&env, &host.config, &server).await {
                 seen if seen.is_serving() => match check_client(&host) {
                     Ok(()) => return switch(&mut host, seen.serving_cluster()).await,
-                    Err(Failure::Message(why)) => Some(why),
-                    Err(other) => return Err(other),
+                    Err(why) => Some(why.to_string()),
                 },
                 Seen::Unknown(why) => {
                     Some(format!("Cannot verify the server {}: {why}", server.name))
@@ -162,7 +160,7 @@ pub(super) async fn watch(unit: &Unit, wait: Duration, io: &mut Io<'_>) -> Resul
                 Seen::Agent(_) | Seen::Consul => None,
             };
             if let Some(obstacle) = obstacle.filter(|obstacle| *obstacle != reported) {
-                io.warn(&obstacle);
+                observer.warn(&obstacle);
                 reported = obstacle;
             }
         }
@@ -179,7 +177,7 @@ pub(super) async fn watch(unit: &Unit, wait: Duration, io: &mut Io<'_>) -> Resul
 }
 
 /// `agent takeover swap` on a client.
-pub(super) async fn swap_client(host: &mut Host<'_>, step: &Step) -> Result<String, Failure> {
+pub(crate) async fn swap_client(host: &mut Host<'_>, step: &Step) -> Result<String, Error> {
     let seen = host.see_servers().await;
     let cluster = seen.iter().find_map(Seen::serving_cluster);
     if host.record.phase != Phase::Swapped && !step.is_forced {
@@ -202,7 +200,7 @@ pub(super) async fn swap_client(host: &mut Host<'_>, step: &Step) -> Result<Stri
 }
 
 /// Checks that the new agent can start on a client that still runs Consul. The check must be quick, because the client is paused.
-fn check_client(host: &Host<'_>) -> Result<(), Failure> {
+fn check_client(host: &Host<'_>) -> Result<(), Error> {
     let Record {
         node,
         directory,
@@ -219,17 +217,17 @@ fn check_client(host: &Host<'_>) -> Result<(), Failure> {
     ensure(Path::new(agent).is_file(), || {
         format!("{failed}: {agent} is missing.")
     })?;
-    if let Err(Failure::Message(why)) = validate::check(&host.config)
-        && !plan::accepted_errors(directory).contains(&why)
+    if let Err(why) = agent_validate::check(&host.config)
+        && !plan::accepted_errors(directory).contains(&why.to_string())
     {
-        return Err(Failure::Message(format!("{failed}. {why}")));
+        return Err(Error::Refused(format!("{failed}. {why}")));
     }
-    Registrations::read(directory).map_err(Failure::because(&failed))?;
+    Registrations::read(directory).map_err(Error::because(&failed))?;
     Ok(())
 }
 
 /// Starts this agent, and waits until it has joined `cluster`, or any cluster if that is unknown.
-async fn switch(host: &mut Host<'_>, cluster: Option<Uuid>) -> Result<String, Failure> {
+async fn switch(host: &mut Host<'_>, cluster: Option<Uuid>) -> Result<String, Error> {
     let node = host.record.node.clone();
     let unit = host.unit;
     let mut stays_stopped = host.record.phase == Phase::Armed && unit.is_inactive()?;

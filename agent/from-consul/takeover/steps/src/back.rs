@@ -7,12 +7,11 @@ use std::time::Duration;
 use futures::{StreamExt as _, stream};
 use tokio::time::timeout;
 
-use super::board::Board;
-use super::decide::Report;
-use super::host::{Host, Mode, Phase, Record, retry};
-use super::unit::Unit;
-use super::{Step, copy, ensure, fallback, names, with_next};
-use crate::{Failure, Io};
+use crate::board::Board;
+use crate::decide::Report;
+use crate::host::{Host, Mode, Phase, Record, retry};
+use crate::unit::Unit;
+use crate::{Error, Observer, Step, copy, ensure, fallback, names, with_next};
 use agent_client::archive::{self, About};
 use agent_data_dir as data_dir;
 use agent_env::write_atomic;
@@ -30,13 +29,23 @@ const CONNECTIONS_MAX: usize = 256;
 const FORMED: &str = "The new cluster has elected a leader, so a cancel could lose writes.\nNext: run 'agent takeover swap' on all servers to finish, or 'agent takeover back' to return to Consul with these writes.";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Verb {
+enum Verb {
     Cancel,
     Back,
 }
 
-pub(super) async fn run(verb: Verb, step: &Step, io: &mut Io<'_>) -> Result<String, Failure> {
-    let Some(mut host) = Host::open(&step.unit, step.wait).await? else {
+/// Disarms this host. If the swap has begun, also starts Consul again, unless that could lose writes.
+pub async fn cancel(step: &Step, observer: &mut dyn Observer) -> Result<String, Error> {
+    run(Verb::Cancel, step, observer).await
+}
+
+/// Returns this host to Consul. One of the servers copies the writes of the new cluster.
+pub async fn back(step: &Step, observer: &mut dyn Observer) -> Result<String, Error> {
+    run(Verb::Back, step, observer).await
+}
+
+async fn run(verb: Verb, step: &Step, observer: &mut dyn Observer) -> Result<String, Error> {
+    let Some(mut host) = Host::open(step).await? else {
         return without_record(verb, &step.unit);
     };
     let name = match verb {
@@ -68,7 +77,7 @@ pub(super) async fn run(verb: Verb, step: &Step, io: &mut Io<'_>) -> Result<Stri
         if verb == Verb::Back || report.is_some_and(|report| report.may_copy) {
             host.block_possible_writers();
         }
-        copy::complete(&host, step, &repeat, io).await?;
+        copy::complete(&host, step, &repeat, observer).await?;
         host.enter(Phase::Resuming)?;
     }
     if host.record.phase == Phase::Resuming {
@@ -92,7 +101,7 @@ pub(super) async fn run(verb: Verb, step: &Step, io: &mut Io<'_>) -> Result<Stri
     ))
 }
 
-fn without_record(verb: Verb, unit: &Unit) -> Result<String, Failure> {
+fn without_record(verb: Verb, unit: &Unit) -> Result<String, Error> {
     let text = format!(
         "The unit {} was never armed on this host, so nothing was changed.",
         unit.name
@@ -107,19 +116,19 @@ fn without_record(verb: Verb, unit: &Unit) -> Result<String, Failure> {
 
     match verb {
         Verb::Cancel => Ok(text),
-        Verb::Back => Err(Failure::Message(format!(
+        Verb::Back => Err(Error::Refused(format!(
             "{text} To undo a swap by hand, see docs/start/migration.md."
         ))),
     }
 }
 
-pub(super) fn unfinished(node: &str) -> Failure {
-    Failure::Message(format!(
+pub(crate) fn unfinished(node: &str) -> Error {
+    Error::Refused(format!(
         "{node} is returning to Consul.\nNext: repeat 'agent takeover cancel' or 'agent takeover back' on all servers, and then on the clients."
     ))
 }
 
-async fn leave_as_client(host: &mut Host<'_>, verb: Verb) -> Result<(), Failure> {
+async fn leave_as_client(host: &mut Host<'_>, verb: Verb) -> Result<(), Error> {
     let has_swapped = matches!(host.record.phase, Phase::Swapping | Phase::Swapped);
     if !has_swapped && verb == Verb::Cancel {
         return Ok(());
@@ -141,7 +150,7 @@ async fn leave_as_client(host: &mut Host<'_>, verb: Verb) -> Result<(), Failure>
 }
 
 /// Stops the new agent, and records this server's report. A server that was never swapped has no report.
-async fn leave_as_server(host: &mut Host<'_>, verb: Verb, step: &Step) -> Result<(), Failure> {
+async fn leave_as_server(host: &mut Host<'_>, verb: Verb, step: &Step) -> Result<(), Error> {
     let phase = host.record.phase;
     let directory = host.record.directory.clone();
     match phase {
@@ -202,7 +211,7 @@ async fn obstacle_to_copy(
     host: &mut Host<'_>,
     step: &Step,
     seen: &[Seen],
-) -> Result<Option<String>, Failure> {
+) -> Result<Option<String>, Error> {
     if host.mode()? == Some(Mode::Agent) {
         host.note_swapped_clients(&step.client).await;
         host.note_consul_clients(&step.client).await;
@@ -262,7 +271,7 @@ fn consul_count(seen: &[Seen]) -> usize {
 
 /// Writes a snapshot that includes the whole log of the stopped agent. Returns `None` if the agent has not replaced Consul's
 /// data.
-async fn save_state(host: &Host<'_>) -> Result<Option<Report>, Failure> {
+async fn save_state(host: &Host<'_>) -> Result<Option<Report>, Error> {
     let env = &host.env;
     let directory = &host.record.directory;
     let _lock = data_dir::lock(directory, "stop it first")?;
@@ -272,7 +281,7 @@ async fn save_state(host: &Host<'_>) -> Result<Option<Report>, Failure> {
 
     let raft = directory.join(data_dir::RAFT);
     let state = agent_raft::clone::read_state(env, &raft).await;
-    let state = state.map_err(Failure::because(&format!("Cannot read {}", raft.display())))?;
+    let state = state.map_err(Error::because(&format!("Cannot read {}", raft.display())))?;
     let report = Report {
         raft_id: state.raft_id,
         has_seen_leader: state.last.term > takeover::FOUNDING_TERM,
@@ -292,22 +301,19 @@ async fn save_state(host: &Host<'_>) -> Result<Option<Report>, Failure> {
         );
         let archive = archive::write(&about, vec![bytes.into()]).concat();
         let written = write_atomic(&*env.disk, &path, &archive);
-        written.map_err(Failure::because(&format!(
-            "Cannot write {}",
-            path.display()
-        )))?;
+        written.map_err(Error::because(&format!("Cannot write {}", path.display())))?;
     }
     Ok(Some(report))
 }
 
-pub(super) fn snapshot_path(host: &Host<'_>, report: &Report) -> PathBuf {
+pub(crate) fn snapshot_path(host: &Host<'_>, report: &Report) -> PathBuf {
     let (term, index) = report.last;
     let name = format!("back-{:x}-{term}-{index}.snap", report.raft_id);
     host.record.directory.join(takeover::FORMER).join(name)
 }
 
 /// Restores Consul's files in the data directory of the stopped agent.
-pub(super) fn give_directory_back(host: &Host<'_>) -> Result<(), Failure> {
+pub(crate) fn give_directory_back(host: &Host<'_>) -> Result<(), Error> {
     let _lock = data_dir::lock(&host.record.directory, "stop it first")?;
     if host.config.server {
         takeover::undo(&host.env, &host.record.directory)?;

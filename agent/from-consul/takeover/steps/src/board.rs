@@ -7,8 +7,8 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
-use super::decide::Report;
-use crate::Failure;
+use crate::Error;
+use crate::decide::Report;
 use agent_client::api;
 use agent_client::api::session::{NewSession, Session};
 use agent_client::{Client, KvPut};
@@ -33,25 +33,25 @@ const RETURNED: &str = "returned/";
 
 const CONSISTENT: &[(&str, Option<&str>)] = &[("consistent", None)];
 
-pub(super) struct Board<'a>(pub(super) &'a Client);
+pub(crate) struct Board<'a>(pub(crate) &'a Client);
 
 impl Board<'_> {
-    pub(super) async fn arm(&self, node: &str, servers: &[Server]) -> Result<(), Failure> {
+    pub(crate) async fn arm(&self, node: &str, servers: &[Server]) -> Result<(), Error> {
         let ids: Vec<_> = servers.iter().map(|server| server.id).collect();
         self.put(&format!("{ARMED}{node}"), &json!(ids), None).await
     }
 
-    pub(super) async fn disarm(&self, node: &str) -> Result<(), Failure> {
+    pub(crate) async fn disarm(&self, node: &str) -> Result<(), Error> {
         let key = format!("{PREFIX}{ARMED}{node}");
         self.0.kv_delete(&key, None).await.map(drop).map_err(failed)
     }
 
-    pub(super) async fn armed(&self) -> Result<BTreeMap<String, Vec<Uuid>>, Failure> {
+    pub(crate) async fn armed(&self) -> Result<BTreeMap<String, Vec<Uuid>>, Error> {
         self.list(ARMED).await
     }
 
     /// Announces that `node` is running `swap` with this plan, and returns the servers that have not announced this yet.
-    pub(super) async fn meet(&self, node: &str, plan: &Plan) -> Result<Vec<String>, Failure> {
+    pub(crate) async fn meet(&self, node: &str, plan: &Plan) -> Result<Vec<String>, Error> {
         let mut missing = Vec::new();
         for server in plan.servers() {
             if self.sessions(&server.name, plan).await?.is_empty() {
@@ -70,7 +70,7 @@ impl Board<'_> {
     }
 
     /// Withdraws the announcement of [`Self::meet`].
-    pub(super) async fn leave(&self, node: &str, plan: &Plan) -> Result<(), Failure> {
+    pub(crate) async fn leave(&self, node: &str, plan: &Plan) -> Result<(), Error> {
         for session in self.sessions(node, plan).await? {
             let destroy = api::session::destroy(&session.id);
             self.0.response_to(&destroy).await.map_err(failed)?;
@@ -79,11 +79,11 @@ impl Board<'_> {
     }
 
     /// Publishes a server's report, and returns all reports by node name.
-    pub(super) async fn exchange(
+    pub(crate) async fn exchange(
         &self,
         node: &str,
         own: &Report,
-    ) -> Result<BTreeMap<String, Report>, Failure> {
+    ) -> Result<BTreeMap<String, Report>, Error> {
         let mut reports = self.list(REPORTS).await?;
         if reports.insert(node.to_owned(), own.clone()).as_ref() != Some(own) {
             self.put(&format!("{REPORTS}{node}"), &json!(own), None)
@@ -93,7 +93,7 @@ impl Board<'_> {
     }
 
     /// The server that has claimed the job of copying the data, and the modify index of its claim.
-    pub(super) async fn copier(&self) -> Result<Option<(String, u64)>, Failure> {
+    pub(crate) async fn copier(&self) -> Result<Option<(String, u64)>, Error> {
         let key = format!("{PREFIX}{COPIER}");
         let pair = self.0.kv_get(&key, CONSISTENT).await.map_err(failed)?;
         Ok(pair.map(|pair| {
@@ -104,27 +104,27 @@ impl Board<'_> {
 
     /// Makes `node` the server that copies the data, with a check-and-set on the current claim's `index`. Index 0 means that
     /// there is no claim yet.
-    pub(super) async fn claim(&self, node: &str, index: u64) -> Result<(), Failure> {
+    pub(crate) async fn claim(&self, node: &str, index: u64) -> Result<(), Error> {
         self.put(COPIER, &json!(node), Some(index)).await
     }
 
     /// Records that Consul may lack the writes of this cluster, and deletes the keys of an earlier rollback.
-    pub(super) async fn begin(&self, cluster: Uuid) -> Result<(), Failure> {
+    pub(crate) async fn begin(&self, cluster: Uuid) -> Result<(), Error> {
         self.delete(BACK).await?;
         self.put(SWAP, &json!(cluster), None).await
     }
 
     /// The ID of the new cluster if Consul may still lack its writes.
-    pub(super) async fn unfinished(&self) -> Result<Option<Uuid>, Failure> {
+    pub(crate) async fn unfinished(&self) -> Result<Option<Uuid>, Error> {
         self.read_swap(CONSISTENT).await
     }
 
     /// Like [`Self::unfinished`], but needs no quorum.
-    pub(super) async fn unfinished_stale(&self) -> Result<Option<Uuid>, Failure> {
+    pub(crate) async fn unfinished_stale(&self) -> Result<Option<Uuid>, Error> {
         self.read_swap(&[("stale", None)]).await
     }
 
-    async fn read_swap(&self, query: &[(&str, Option<&str>)]) -> Result<Option<Uuid>, Failure> {
+    async fn read_swap(&self, query: &[(&str, Option<&str>)]) -> Result<Option<Uuid>, Error> {
         // Read the key directly, because a list silently omits keys that the token cannot read.
         let key = format!("{PREFIX}{SWAP}");
         let pair = self.0.kv_get(&key, query).await.map_err(failed)?;
@@ -132,21 +132,21 @@ impl Board<'_> {
     }
 
     /// Records that Consul has all writes.
-    pub(super) async fn complete(&self, cluster: Uuid) -> Result<(), Failure> {
+    pub(crate) async fn complete(&self, cluster: Uuid) -> Result<(), Error> {
         self.put(&format!("{RETURNED}{cluster}"), &json!(true), None)
             .await?;
         self.delete(SWAP).await?;
         self.delete(BACK).await
     }
 
-    pub(super) async fn is_complete(&self, cluster: Uuid) -> Result<bool, Failure> {
+    pub(crate) async fn is_complete(&self, cluster: Uuid) -> Result<bool, Error> {
         Ok(!self
             .list::<bool>(&format!("{RETURNED}{cluster}"))
             .await?
             .is_empty())
     }
 
-    pub(super) async fn note_isolated(&self, node: &str) -> Result<(), Failure> {
+    pub(crate) async fn note_isolated(&self, node: &str) -> Result<(), Error> {
         let name = format!("{ISOLATED}{node}");
         if self.list::<bool>(&name).await?.contains_key("") {
             return Ok(());
@@ -154,15 +154,15 @@ impl Board<'_> {
         self.put(&name, &json!(true), None).await
     }
 
-    pub(super) async fn isolated(&self) -> Result<BTreeMap<String, bool>, Failure> {
+    pub(crate) async fn isolated(&self) -> Result<BTreeMap<String, bool>, Error> {
         self.list(ISOLATED).await
     }
 
-    pub(super) async fn clear(&self) -> Result<(), Failure> {
+    pub(crate) async fn clear(&self) -> Result<(), Error> {
         self.delete("").await
     }
 
-    async fn delete(&self, prefix: &str) -> Result<(), Failure> {
+    async fn delete(&self, prefix: &str) -> Result<(), Error> {
         let prefix = format!("{PREFIX}{prefix}");
         self.0
             .kv_delete_tree(&prefix)
@@ -171,7 +171,7 @@ impl Board<'_> {
             .map_err(failed)
     }
 
-    async fn sessions(&self, node: &str, plan: &Plan) -> Result<Vec<Session>, Failure> {
+    async fn sessions(&self, node: &str, plan: &Plan) -> Result<Vec<Session>, Error> {
         // Use a stale read, because Consul may already have lost its quorum: a follower stops Consul as soon as it has seen the
         // sessions of all servers.
         let request = api::session::on_node(node).stale();
@@ -180,7 +180,7 @@ impl Board<'_> {
         Ok(sessions)
     }
 
-    async fn put(&self, name: &str, value: &Value, cas: Option<u64>) -> Result<(), Failure> {
+    async fn put(&self, name: &str, value: &Value, cas: Option<u64>) -> Result<(), Error> {
         let key = format!("{PREFIX}{name}");
         let options = KvPut {
             cas,
@@ -190,13 +190,13 @@ impl Board<'_> {
         if put.await.map_err(failed)? {
             Ok(())
         } else {
-            Err(Failure::Message(format!(
+            Err(Error::Refused(format!(
                 "Another server has changed the key {key}"
             )))
         }
     }
 
-    async fn list<T: DeserializeOwned>(&self, name: &str) -> Result<BTreeMap<String, T>, Failure> {
+    async fn list<T: DeserializeOwned>(&self, name: &str) -> Result<BTreeMap<String, T>, Error> {
         let prefix = format!("{PREFIX}{name}");
         let pairs = self.0.kv_list(&prefix, CONSISTENT).await.map_err(failed)?;
         let entries = pairs.iter().filter_map(|pair| {
@@ -211,7 +211,7 @@ fn session_name(plan: &Plan) -> String {
     format!("agent takeover swap {}", plan.cluster())
 }
 
-fn failed(error: agent_client::Error) -> Failure {
+fn failed(error: agent_client::Error) -> Error {
     let remedy = match &error {
         agent_client::Error::Status { status, .. } if *status == hyper::StatusCode::FORBIDDEN => {
             format!(
@@ -224,5 +224,5 @@ fn failed(error: agent_client::Error) -> Failure {
         }
         _ => String::new(),
     };
-    Failure::because("Error querying the local agent")(format!("{error}{remedy}"))
+    Error::because("Error querying the local agent")(format!("{error}{remedy}"))
 }

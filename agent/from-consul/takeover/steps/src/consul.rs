@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use uuid::Uuid;
 
-use super::manual::raft_of;
-use crate::Failure;
+use crate::Error;
+use crate::manual::raft_of;
 use agent_client::api::{self, Request};
 use agent_client::archive::ARCHIVE_BYTES_MAX;
 use agent_client::{Client, MemberStatus};
@@ -25,34 +25,34 @@ use agent_takeover::{self as takeover, FORMER};
 const SNAPSHOT_TIME_MAX: Duration = Duration::from_secs(600);
 
 /// A running Consul agent whose data directory is on this machine.
-pub(super) struct Consul {
-    pub(super) client: Client,
+pub(crate) struct Consul {
+    pub(crate) client: Client,
     /// The response of `/v1/agent/self`.
-    pub(super) about: Value,
+    pub(crate) about: Value,
     id: Uuid,
-    pub(super) node: String,
-    pub(super) is_server: bool,
+    pub(crate) node: String,
+    pub(crate) is_server: bool,
     /// The primary datacenter, if the agent is in another one.
-    pub(super) primary: Option<String>,
-    pub(super) directory: PathBuf,
+    pub(crate) primary: Option<String>,
+    pub(crate) directory: PathBuf,
 }
 
 /// The state of Raft on a server.
-pub(super) struct RaftState {
+pub(crate) struct RaftState {
     is_leader: bool,
     term: u64,
-    pub(super) commit_index: u64,
-    pub(super) last_index: u64,
+    pub(crate) commit_index: u64,
+    pub(crate) last_index: u64,
 }
 
 /// A server in the Raft configuration.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Peer {
+pub(crate) struct Peer {
     #[serde(rename = "ID")]
-    pub(super) id: Uuid,
-    pub(super) node: String,
-    pub(super) voter: bool,
+    pub(crate) id: Uuid,
+    pub(crate) node: String,
+    pub(crate) voter: bool,
     address: SocketAddr,
     leader: bool,
 }
@@ -69,25 +69,25 @@ struct Member {
 
 /// The Consul agents other than this datacenter's servers.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct Outsiders {
+pub(crate) struct Outsiders {
     /// The servers of each other datacenter.
-    pub(super) datacenters: BTreeMap<String, Vec<IpAddr>>,
+    pub(crate) datacenters: BTreeMap<String, Vec<IpAddr>>,
     /// Whether Consul exits if it cannot join those servers.
-    pub(super) must_join_wan: bool,
+    pub(crate) must_join_wan: bool,
     /// The clients of this datacenter, including failed ones, by node name.
-    pub(super) clients: BTreeMap<String, IpAddr>,
+    pub(crate) clients: BTreeMap<String, IpAddr>,
 }
 
 impl Consul {
     /// Queries the agent's identity. `given` overrides the data directory that the agent reports.
-    pub(super) async fn find(client: Client, given: Option<&Path>) -> Result<Self, Failure> {
+    pub(crate) async fn find(client: Client, given: Option<&Path>) -> Result<Self, Error> {
         let own = send(&client, api::agent::self_()).await?;
         let text = |block: &str, key: &str| own[block][key].as_str().unwrap_or_default();
         let node = text("Config", "NodeName");
         let id = text("Config", "NodeID");
         if is_this_agent(&client).await {
             let text = format!("{node} does not run Consul any more: see 'agent status'.");
-            return Err(Failure::Message(text));
+            return Err(Error::Refused(text));
         }
         let directory = given.unwrap_or_else(|| Path::new(text("DebugConfig", "DataDir")));
         let is_own = match agent_env::bounded_file::read_to_string(directory.join("node-id")) {
@@ -98,7 +98,7 @@ impl Consul {
             }
         };
         let (Ok(id), true) = (id.parse::<Uuid>(), is_own) else {
-            return Err(Failure::Message(format!(
+            return Err(Error::Refused(format!(
                 "Cannot find the node ID of {node} in {}. Run this command on the machine of {node}, as the agent's user or as root; -data-dir gives another path. If Consul's configuration sets node_id, delete the outdated file node-id there.",
                 directory.display()
             )));
@@ -117,9 +117,9 @@ impl Consul {
     }
 
     /// Builds the takeover plan from this server's current view of the cluster.
-    pub(super) async fn plan(&self) -> Result<Plan, Failure> {
+    pub(crate) async fn plan(&self) -> Result<Plan, Error> {
         if takeover::has_former_raft(&self.directory) {
-            return Err(Failure::Message(format!(
+            return Err(Error::Refused(format!(
                 "{} has Raft data from an earlier takeover: move it elsewhere first.",
                 self.directory.join(FORMER).display()
             )));
@@ -132,7 +132,7 @@ impl Consul {
         for peer in self.peers().await? {
             let member = members.iter().find(|member| member.name == peer.node);
             let Some(member) = member else {
-                return Err(Failure::Message(format!(
+                return Err(Error::Refused(format!(
                     "Server {} ({}) is not alive, or the token may not see it: start it, or remove it with 'consul force-leave'.",
                     peer.node, peer.address
                 )));
@@ -169,7 +169,7 @@ impl Consul {
     }
 
     /// The alive servers that are visible to the token.
-    pub(super) async fn servers(&self) -> Result<Vec<Server>, Failure> {
+    pub(crate) async fn servers(&self) -> Result<Vec<Server>, Error> {
         let server = |member: Member| {
             let tag = |name: &str| member.tags[name].as_str();
             tag("role").filter(|role| *role == "consul")?;
@@ -189,10 +189,10 @@ impl Consul {
     }
 
     /// Returns the gossip addresses of the alive clients by name, and all agents other than this datacenter's servers.
-    pub(super) async fn clients_and_outsiders(
+    pub(crate) async fn clients_and_outsiders(
         &self,
         datacenter: &str,
-    ) -> Result<(BTreeMap<String, SocketAddr>, Outsiders), Failure> {
+    ) -> Result<(BTreeMap<String, SocketAddr>, Outsiders), Error> {
         let lan: Vec<Member> = send(&self.client, api::agent::members().returning()).await?;
         let mut alive = BTreeMap::new();
         let mut clients = BTreeMap::new();
@@ -235,14 +235,14 @@ impl Consul {
         Ok((alive, outsiders))
     }
 
-    async fn living_members(&self) -> Result<Vec<Member>, Failure> {
+    async fn living_members(&self) -> Result<Vec<Member>, Error> {
         let mut members: Vec<Member> =
             send(&self.client, api::agent::members().returning()).await?;
         members.retain(|member| member.status == MemberStatus::Alive);
         Ok(members)
     }
 
-    pub(super) async fn peers(&self) -> Result<Vec<Peer>, Failure> {
+    pub(crate) async fn peers(&self) -> Result<Vec<Peer>, Error> {
         #[derive(Deserialize)]
         #[serde(rename_all = "PascalCase")]
         struct Configuration {
@@ -254,15 +254,14 @@ impl Consul {
         Ok(send(&self.client, request).await?.servers)
     }
 
-    pub(super) async fn raft(&self) -> Result<RaftState, Failure> {
+    pub(crate) async fn raft(&self) -> Result<RaftState, Error> {
         let own = send(&self.client, api::agent::self_()).await?;
         let raft = &own["Stats"]["raft"];
         let number = |name: &str| {
             let number = raft[name]
                 .as_str()
                 .and_then(|text| text.parse::<u64>().ok());
-            number
-                .ok_or_else(|| Failure::Message(format!("Consul does not report its Raft {name}")))
+            number.ok_or_else(|| Error::Refused(format!("Consul does not report its Raft {name}")))
         };
         Ok(RaftState {
             is_leader: raft["state"] == "Leader",
@@ -273,16 +272,16 @@ impl Consul {
     }
 
     /// Downloads a snapshot of this server's applied state. Returns the archive and the converted snapshot.
-    pub(super) async fn snapshot(&self) -> Result<(Bytes, ConsulSnapshot), Failure> {
+    pub(crate) async fn snapshot(&self) -> Result<(Bytes, ConsulSnapshot), Error> {
         let archive = download_snapshot(&self.client).await?;
         let snapshot = consul_snapshot::read(&archive)
-            .map_err(Failure::because("Error converting Consul's snapshot"))?;
+            .map_err(Error::because("Error converting Consul's snapshot"))?;
         Ok((archive, snapshot))
     }
 }
 
 /// The name of the local node, if it runs this agent instead of Consul.
-pub(super) async fn swapped_node(client: &Client) -> Result<Option<String>, Failure> {
+pub(crate) async fn swapped_node(client: &Client) -> Result<Option<String>, Error> {
     let own = send(client, api::agent::self_()).await?;
     let node = own["Config"]["NodeName"].as_str().unwrap_or_default();
     Ok(is_this_agent(client).await.then(|| node.to_owned()))
@@ -297,28 +296,28 @@ async fn is_this_agent(client: &Client) -> bool {
 
 /// Whether Consul exits if its first join of the `LAN` or `WAN` pool fails, which is the case if it reports `StartJoinAddrs`.
 /// Consul versions that retry the join do not report that field.
-pub(super) fn has_start_join(about: &Value, pool: &str) -> bool {
+pub(crate) fn has_start_join(about: &Value, pool: &str) -> bool {
     about["DebugConfig"][format!("StartJoinAddrs{pool}")][0].is_string()
 }
 
-pub(super) async fn download_snapshot(client: &Client) -> Result<Bytes, Failure> {
+pub(crate) async fn download_snapshot(client: &Client) -> Result<Bytes, Error> {
     let client = client
         .with_timeout(SNAPSHOT_TIME_MAX)
         .with_answer_bytes_max(ARCHIVE_BYTES_MAX);
     let response = client.execute(&api::snapshot::save().stale()).await;
     Ok(response
-        .map_err(Failure::because("Error taking a snapshot of Consul"))?
+        .map_err(Error::because("Error taking a snapshot of Consul"))?
         .body)
 }
 
-fn electing() -> Failure {
-    Failure::Message(
+fn electing() -> Error {
+    Error::Refused(
         "Consul has no stable leader: try again when 'consul operator raft list-peers' shows one."
             .to_owned(),
     )
 }
 
-async fn send<T: DeserializeOwned>(client: &Client, request: Request<T>) -> Result<T, Failure> {
+async fn send<T: DeserializeOwned>(client: &Client, request: Request<T>) -> Result<T, Error> {
     let found = client.send(&request).await;
-    found.map_err(Failure::because("Error querying Consul"))
+    found.map_err(Error::because("Error querying Consul"))
 }

@@ -5,14 +5,14 @@
 use tokio::time::sleep;
 use uuid::Uuid;
 
-use super::back::{give_directory_back, snapshot_path};
-use super::board::Board;
-use super::consul::download_snapshot;
-use super::decide::{self, Report, Verdict};
-use super::host::{Host, Mode, POLL_INTERVAL, retry};
-use super::scratch::Scratch;
-use super::{Step, ensure, names, with_next};
-use crate::{Failure, Io, migrate};
+use crate::back::{give_directory_back, snapshot_path};
+use crate::board::Board;
+use crate::consul::download_snapshot;
+use crate::decide::{self, Report, Verdict};
+use crate::host::{Host, Mode, POLL_INTERVAL, retry};
+use crate::mirror::mirror;
+use crate::scratch::Scratch;
+use crate::{Error, Observer, Step, ensure, names, with_next};
 use agent_client::archive::ARCHIVE_BYTES_MAX;
 use agent_client::{Client, MemberStatus, api};
 use agent_env::bounded_file;
@@ -20,12 +20,12 @@ use agent_takeover::plan::{self, Plan};
 use agent_takeover::progress::Seen;
 
 /// Starts Consul, and waits until it has all writes. One of the servers copies them.
-pub(super) async fn complete(
+pub(crate) async fn complete(
     host: &Host<'_>,
     step: &Step,
     repeat: &str,
-    io: &mut Io<'_>,
-) -> Result<(), Failure> {
+    observer: &mut dyn Observer,
+) -> Result<(), Error> {
     let node = &host.record.node;
     // A server without a report was never swapped. The new cluster then never formed, because it needs every server, so Consul
     // need not be isolated.
@@ -64,7 +64,7 @@ pub(super) async fn complete(
             None if was_never_swapped => Ok(None),
             Some(_) | None => {
                 board.note_isolated(node).await?;
-                Err(Failure::Message(
+                Err(Error::Refused(
                     "The servers have not finished their return to Consul".to_owned(),
                 ))
             }
@@ -79,7 +79,7 @@ pub(super) async fn complete(
         repeat
     };
     if let Some((report, cluster)) = claimed.map_err(with_next(next))? {
-        copy(host, step, &client, report, cluster, io).await?;
+        copy(host, step, &client, report, cluster, observer).await?;
         retry(host.wait, async || board.complete(cluster).await).await?;
     }
 
@@ -101,7 +101,7 @@ async fn unfinished_swap(
     host: &Host<'_>,
     step: &Step,
     board: &Board<'_>,
-) -> Result<Option<Uuid>, Failure> {
+) -> Result<Option<Uuid>, Error> {
     let marked = board.unfinished().await?;
     let may_have_writes = host
         .record
@@ -123,7 +123,7 @@ async fn take_turn(
     consul: &Client,
     own: &Report,
     cluster: Uuid,
-) -> Result<bool, Failure> {
+) -> Result<bool, Error> {
     let board = Board(consul);
     let node = &host.record.node;
     let (returned, reports): (Vec<_>, Vec<_>) =
@@ -131,7 +131,7 @@ async fn take_turn(
     let mut members = consul
         .members()
         .await
-        .map_err(Failure::because("Error querying Consul"))?;
+        .map_err(Error::because("Error querying Consul"))?;
     members.retain(|member| member.status == MemberStatus::Alive && member.name != *node);
 
     let (copier, index) = board.copier().await?.unwrap_or_default();
@@ -168,7 +168,7 @@ async fn take_turn(
             // Check again, because another server may have finished the copy and deleted its claim.
             Ok(unfinished_swap(host, step, &board).await?.is_some())
         }
-        Verdict::Wait => Err(Failure::Message(format!(
+        Verdict::Wait => Err(Error::Refused(format!(
             "The new cluster may have writes, and none of these servers can copy all of those writes: {}. Only 'agent takeover back' copies writes to Consul, and only while no client runs Consul. A federated datacenter needs -ignore-datacenters. If the other servers have returned earlier, add -skip-checks",
             names(&returned)
         ))),
@@ -176,7 +176,7 @@ async fn take_turn(
 }
 
 /// Checks that the servers without a report are unreachable, and that the user has agreed to lose their writes.
-async fn check_lost(host: &Host<'_>, step: &Step, returned: &[String]) -> Result<(), Failure> {
+async fn check_lost(host: &Host<'_>, step: &Step, returned: &[String]) -> Result<(), Error> {
     let seen = host.see_servers().await;
     for (server, seen) in host.record.servers.iter().zip(&seen) {
         let is_lost = matches!(seen, Seen::Unknown(_));
@@ -203,12 +203,12 @@ async fn copy(
     consul: &Client,
     report: &Report,
     cluster: Uuid,
-    io: &mut Io<'_>,
-) -> Result<(), Failure> {
+    observer: &mut dyn Observer,
+) -> Result<(), Error> {
     let node = &host.record.node;
     let path = snapshot_path(host, report);
     let archive = bounded_file::read_up_to(&path, ARCHIVE_BYTES_MAX as u64);
-    let archive = archive.map_err(Failure::because(&format!("Cannot read {}", path.display())))?;
+    let archive = archive.map_err(Error::because(&format!("Cannot read {}", path.display())))?;
     let token = if host.config.acl.enabled {
         step.token.as_deref()
     } else {
@@ -229,7 +229,7 @@ async fn copy(
         // Wait until Consul can list policies. Consul before 1.11 starts in legacy ACL mode, which has no policies.
         retry(host.wait, async || {
             let policies = consul.send(&api::acl::list(api::acl::Kind::Policy)).await;
-            policies.map_err(Failure::because("Error querying Consul"))
+            policies.map_err(Error::because("Error querying Consul"))
         })
         .await?;
     }
@@ -247,8 +247,8 @@ async fn copy(
         }
     };
     let failed = tokio::select! {
-        failed = migrate::mirror(source, consul.clone(), &host.config, io) => failed,
-        () = replaced => Err(Failure::Message("Another server has taken over the copy".to_owned())),
+        failed = mirror(source, consul.clone(), &host.config, observer) => failed,
+        () = replaced => Err(Error::Refused("Another server has taken over the copy".to_owned())),
     };
     let failed = failed.map_err(with_next("repeat 'agent takeover back' on all servers."))?;
     ensure(failed == 0 || step.is_forced, || {

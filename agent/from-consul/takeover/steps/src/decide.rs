@@ -10,20 +10,20 @@ use agent_takeover::plan::blocks_quorum;
 /// A server's state at the time when it left the new cluster. After reporting, the server never votes in that cluster again with
 /// this Raft ID.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Report {
-    pub(super) raft_id: RaftId,
+pub(crate) struct Report {
+    pub(crate) raft_id: RaftId,
     /// Whether the server has evidence that the new cluster has elected a leader.
-    pub(super) has_seen_leader: bool,
+    pub(crate) has_seen_leader: bool,
     /// Term and index of the server's last log entry.
-    pub(super) last: (u64, u64),
+    pub(crate) last: (u64, u64),
     /// The voters according to the server's log: two sets during a membership change, and none if the log is empty.
-    pub(super) voters: Vec<BTreeSet<RaftId>>,
+    pub(crate) voters: Vec<BTreeSet<RaftId>>,
     /// Whether this server has verified that no client can write to Consul during a copy.
-    pub(super) may_copy: bool,
+    pub(crate) may_copy: bool,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(crate) enum Verdict {
     /// The new cluster has committed nothing, and can no longer commit anything.
     NothingToCopy,
     /// The new cluster can no longer commit, and this server has all committed entries.
@@ -36,7 +36,7 @@ pub(super) enum Verdict {
 
 /// Decides what the server with the report `own` must do. `reports` includes `own`. `servers` is the number of Consul servers at
 /// the time of the swap.
-pub(super) fn verdict(own: &Report, reports: &[Report], servers: usize) -> Verdict {
+pub(crate) fn verdict(own: &Report, reports: &[Report], servers: usize) -> Verdict {
     let without_leader = reports.iter().filter(|report| !report.has_seen_leader);
     if blocks_quorum(without_leader.count(), servers) {
         return Verdict::NothingToCopy;

@@ -10,9 +10,8 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-use super::host::{Host, Record, SOCKET};
-use super::{Step, ensure};
-use crate::Failure;
+use crate::host::{Host, Record, SOCKET};
+use crate::{Error, Step, ensure};
 use agent_client::api;
 use agent_takeover::consul_raft::ConsulRaft;
 use agent_takeover::{self as takeover, FORMER};
@@ -26,7 +25,7 @@ const MANAGEMENT_POLICY: &str = "00000000-0000-0000-0000-000000000001";
 
 /// The state of the host while Consul was running, for comparison before a rollback.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Baseline {
+pub(crate) struct Baseline {
     unix_ms: u64,
     token_digest: Vec<u8>,
     /// The error that `consul validate` reported while Consul was running, if any. That command does not see the agent's flags,
@@ -35,17 +34,17 @@ pub(super) struct Baseline {
 }
 
 impl Baseline {
-    pub(super) fn take(host: &Host<'_>, step: &Step) -> Self {
+    pub(crate) fn take(host: &Host<'_>, step: &Step) -> Self {
         Self {
             unix_ms: host.env.clock.unix_ms(),
             token_digest: token_digest(step),
-            validation_error: validation_error(&host.record),
+            validation_error: validation_error(host),
         }
     }
 }
 
 /// Checks that Consul can serve its API on a socket.
-pub(super) fn check_socket(host: &Host<'_>) -> Result<(), Failure> {
+pub(crate) fn check_socket(host: &Host<'_>) -> Result<(), Error> {
     let Record {
         node, directory, ..
     } = &host.record;
@@ -67,7 +66,7 @@ pub(super) fn check_socket(host: &Host<'_>) -> Result<(), Failure> {
 }
 
 /// Checks that the unit still has Consul's command line, and that its binary is still Consul.
-pub(super) fn check_command(host: &Host<'_>) -> Result<(), Failure> {
+pub(crate) fn check_command(host: &Host<'_>) -> Result<(), Error> {
     let Record { node, consul, .. } = &host.record;
     host.unit.arguments()?;
 
@@ -81,14 +80,14 @@ pub(super) fn check_command(host: &Host<'_>) -> Result<(), Failure> {
     } else {
         return Ok(());
     };
-    Err(Failure::Message(format!(
+    Err(Error::Refused(format!(
         "Consul could not start again on {node}, because {} {problem}.\nNext: install Consul's binary there, and repeat this command.",
         program.display()
     )))
 }
 
 /// Checks Consul's data and configuration, and the token.
-pub(super) async fn check(host: &Host<'_>, step: &Step) -> Result<(), Failure> {
+pub(crate) async fn check(host: &Host<'_>, step: &Step) -> Result<(), Error> {
     let Record {
         node,
         directory,
@@ -110,9 +109,9 @@ pub(super) async fn check(host: &Host<'_>, step: &Step) -> Result<(), Failure> {
     let Some(baseline) = baseline else {
         return Ok(());
     };
-    let error = validation_error(&host.record);
+    let error = validation_error(host);
     if let Some(why) = error.filter(|why| Some(why) != baseline.validation_error.as_ref()) {
-        return Err(Failure::Message(format!(
+        return Err(Error::Refused(format!(
             "Consul would not start on {node}: {why}\nNext: correct that, and repeat this command. 'agent takeover back -skip-checks' proceeds anyway."
         )));
     }
@@ -157,8 +156,9 @@ fn token_digest(step: &Step) -> Vec<u8> {
 }
 
 /// Runs `consul validate`, and returns its error if it fails.
-fn validation_error(record: &Record) -> Option<String> {
-    let paths = record.consul.options().ok()?.paths;
+fn validation_error(host: &Host<'_>) -> Option<String> {
+    let record = &host.record;
+    let paths = record.consul.options(host.parse_flags).ok()?.paths;
     match consul_command(record).arg("validate").args(paths).output() {
         Ok(output) if output.status.success() => None,
         Ok(output) => Some(String::from_utf8_lossy(&output.stderr).trim().to_owned()),

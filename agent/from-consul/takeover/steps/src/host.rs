@@ -15,30 +15,30 @@ use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
-use super::consul::{Consul, Outsiders};
-use super::decide::Report;
-use super::fallback::Baseline;
-use super::invocation::{Invocation, own_binary};
-use super::manual::give_to_owner;
-use super::unit::{Start, Unit};
-use crate::Failure;
+use crate::consul::{Consul, Outsiders};
+use crate::decide::Report;
+use crate::fallback::Baseline;
+use crate::invocation::{Invocation, own_binary};
+use crate::manual::give_to_owner;
+use crate::unit::{Start, Unit};
+use crate::{Error, ParseFlags, Step};
 use agent_client::Client;
 use agent_config::Config;
 use agent_env::{Env, FileLock, RealDisk, bounded_file, write_atomic};
 use agent_takeover::plan::{self, Plan, Server};
 use agent_takeover::progress::{self, Seen};
 
-pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long a step waits for another step on the same host, such as the automatic swap of a client.
 const LOCK_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Name of the Unix socket in the data directory on which an isolated Consul serves its HTTP API.
-pub(super) const SOCKET: &str = "takeover.sock";
+pub(crate) const SOCKET: &str = "takeover.sock";
 
 /// The last step that has begun on a host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Phase {
+pub(crate) enum Phase {
     /// Consul runs again, after `cancel` or `back`.
     Disarmed,
     Armed,
@@ -53,7 +53,7 @@ pub(super) enum Phase {
 
 /// The program that a host's unit runs, and in which mode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Mode {
+pub(crate) enum Mode {
     Agent,
     Consul,
     /// Consul without DNS, and with its HTTP API only on [`SOCKET`].
@@ -63,50 +63,51 @@ pub(super) enum Mode {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Record {
-    pub(super) phase: Phase,
-    pub(super) node: String,
-    pub(super) directory: PathBuf,
-    pub(super) consul: Invocation,
+pub(crate) struct Record {
+    pub(crate) phase: Phase,
+    pub(crate) node: String,
+    pub(crate) directory: PathBuf,
+    pub(crate) consul: Invocation,
     /// Path of this binary.
-    pub(super) agent: String,
-    pub(super) servers: Vec<Server>,
-    pub(super) baseline: Option<Baseline>,
+    pub(crate) agent: String,
+    pub(crate) servers: Vec<Server>,
+    pub(crate) baseline: Option<Baseline>,
     /// The swap plan. It is set on a server when `swap` begins.
-    pub(super) plan: Option<Plan>,
+    pub(crate) plan: Option<Plan>,
     /// Gossip addresses of Consul's clients that this server has not seen in the new cluster.
-    pub(super) clients: BTreeMap<String, SocketAddr>,
+    pub(crate) clients: BTreeMap<String, SocketAddr>,
     /// Consul's members at the time of the swap, except for clients that have been swapped since. Unlike `clients`, this never
     /// includes the source address of a packet, because such an address could be another interface of a server.
-    pub(super) outsiders: Outsiders,
+    pub(crate) outsiders: Outsiders,
     /// This server's state when it left the new cluster.
-    pub(super) report: Option<Report>,
+    pub(crate) report: Option<Report>,
 }
 
 /// A host that is locked against other takeover steps.
-pub(super) struct Host<'a> {
-    pub(super) env: Env,
-    pub(super) unit: &'a Unit,
-    pub(super) record: Record,
-    pub(super) config: Config,
+pub(crate) struct Host<'a> {
+    pub(crate) env: Env,
+    pub(crate) unit: &'a Unit,
+    pub(crate) record: Record,
+    pub(crate) config: Config,
     /// Timeout for each condition that a step waits for.
-    pub(super) wait: Duration,
+    pub(crate) wait: Duration,
+    pub(crate) parse_flags: ParseFlags,
     /// The addresses that systemd blocks while Consul is isolated.
     blocked: BTreeSet<IpAddr>,
     _lock: FileLock,
 }
 
 impl Record {
-    pub(super) fn read(unit: &Unit) -> Result<Option<Self>, Failure> {
+    pub(crate) fn read(unit: &Unit) -> Result<Option<Self>, Error> {
         let path = unit.state_file("json");
         match bounded_file::read(&path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            read => read.map_err(Failure::because(&format!("Cannot read {}", path.display()))),
+            read => read.map_err(Error::because(&format!("Cannot read {}", path.display()))),
         }
     }
 
     /// The units on this host that are armed or swapped.
-    pub(super) fn active_units(unit: &Unit) -> Vec<String> {
+    pub(crate) fn active_units(unit: &Unit) -> Vec<String> {
         let mut units = unit.with_state_file("json");
         units.retain(
             |unit| matches!(Self::read(unit), Ok(Some(record)) if record.phase != Phase::Disarmed),
@@ -116,12 +117,12 @@ impl Record {
 
     /// Whether `prepare` has failed since `arm`. This is not a [`Phase`], because `prepare` may run as Consul's user, who cannot
     /// write the record.
-    pub(super) fn has_failed_prepare(&self) -> bool {
+    pub(crate) fn has_failed_prepare(&self) -> bool {
         self.phase == Phase::Armed && !plan::is_rehearsed(&self.directory)
     }
 
     /// Reads Consul's command line again, because its unit may have changed since `arm`.
-    fn refresh(&mut self, unit: &Unit) -> Result<(), Failure> {
+    fn refresh(&mut self, unit: &Unit) -> Result<(), Error> {
         let is_before_swap =
             matches!(self.phase, Phase::Armed | Phase::Disarmed) && !unit.is_switched();
         if is_before_swap
@@ -133,33 +134,32 @@ impl Record {
         Ok(())
     }
 
-    pub(super) fn write(&self, unit: &Unit) -> Result<(), Failure> {
+    pub(crate) fn write(&self, unit: &Unit) -> Result<(), Error> {
         let path = unit.state_file("json");
         let write = || write_atomic(&RealDisk, &path, &serde_json::to_vec_pretty(self)?);
-        write().map_err(Failure::because(&format!(
-            "Cannot write {}",
-            path.display()
-        )))
+        write().map_err(Error::because(&format!("Cannot write {}", path.display())))
     }
 }
 
 impl<'a> Host<'a> {
     /// Locks the host and reads its record. Returns `None` if the host was never armed.
-    pub(super) async fn open(unit: &'a Unit, wait: Duration) -> Result<Option<Self>, Failure> {
-        let lock = lock(unit, wait).await?;
+    pub(crate) async fn open(step: &'a Step) -> Result<Option<Self>, Error> {
+        let unit = &step.unit;
+        let lock = lock(unit, step.wait).await?;
         let Some(mut record) = Record::read(unit)? else {
             return Ok(None);
         };
         record.refresh(unit)?;
-        let config = record.consul.load()?.config;
-        Ok(Some(Self::new(unit, wait, record, config, lock)))
+        let config = record.consul.load(step.parse_flags)?.config;
+        Ok(Some(Self::new(step, record, config, lock)))
     }
 
     /// Describes a host whose unit runs Consul. The record is not stored yet.
-    pub(super) async fn discover(unit: &'a Unit, wait: Duration) -> Result<Self, Failure> {
-        let lock = lock(unit, wait).await?;
+    pub(crate) async fn discover(step: &'a Step) -> Result<Self, Error> {
+        let unit = &step.unit;
+        let lock = lock(unit, step.wait).await?;
         let consul = unit.running()?.ok_or_else(|| {
-            Failure::Message(format!(
+            Error::Refused(format!(
                 "The systemd unit {} is not running. Start it, or name Consul's unit with -unit.",
                 unit.name
             ))
@@ -167,7 +167,7 @@ impl<'a> Host<'a> {
         unit.arguments()?;
 
         let agent = own_binary()?;
-        let config = consul.load()?.config;
+        let config = consul.load(step.parse_flags)?.config;
         let record = Record {
             phase: Phase::Disarmed,
             node: config.node_name.clone(),
@@ -181,34 +181,35 @@ impl<'a> Host<'a> {
             outsiders: Outsiders::default(),
             report: None,
         };
-        Ok(Self::new(unit, wait, record, config, lock))
+        Ok(Self::new(step, record, config, lock))
     }
 
-    fn new(unit: &'a Unit, wait: Duration, record: Record, config: Config, lock: FileLock) -> Self {
+    fn new(step: &'a Step, record: Record, config: Config, lock: FileLock) -> Self {
         Self {
             env: Env::real(),
-            unit,
+            unit: &step.unit,
             record,
             config,
-            wait,
+            wait: step.wait,
+            parse_flags: step.parse_flags,
             blocked: BTreeSet::new(),
             _lock: lock,
         }
     }
 
-    pub(super) fn enter(&mut self, phase: Phase) -> Result<(), Failure> {
+    pub(crate) fn enter(&mut self, phase: Phase) -> Result<(), Error> {
         self.record.phase = phase;
         self.record.write(self.unit)
     }
 
     /// Probes which product each server runs, in the order of the servers in the record.
-    pub(super) async fn see_servers(&self) -> Vec<Seen> {
+    pub(crate) async fn see_servers(&self) -> Vec<Seen> {
         let servers = self.record.servers.iter();
         join_all(servers.map(|server| progress::see(&self.env, &self.config, server))).await
     }
 
     /// Describes the result of [`Self::see_servers`] for a message.
-    pub(super) fn describe(&self, seen: &[Seen]) -> String {
+    pub(crate) fn describe(&self, seen: &[Seen]) -> String {
         let describe = |(server, seen): (&Server, &Seen)| match seen {
             Seen::Consul => format!("{} runs Consul", server.name),
             Seen::Agent(_) => format!("{} is swapped", server.name),
@@ -219,7 +220,7 @@ impl<'a> Host<'a> {
     }
 
     /// The mode in which the unit is running, or `None` if it is not running.
-    pub(super) fn mode(&self) -> Result<Option<Mode>, Failure> {
+    pub(crate) fn mode(&self) -> Result<Option<Mode>, Error> {
         Ok(self.unit.running()?.map(|running| {
             if running.program == self.record.agent {
                 return Mode::Agent;
@@ -231,7 +232,7 @@ impl<'a> Host<'a> {
     }
 
     /// Sets the mode that the unit uses from its next start.
-    pub(super) fn select(&self, mode: Mode) -> Result<(), Failure> {
+    pub(crate) fn select(&self, mode: Mode) -> Result<(), Error> {
         give_to_owner(&self.record.directory)?;
         let program = |path, blocked| Start::Program {
             path,
@@ -247,7 +248,7 @@ impl<'a> Host<'a> {
     }
 
     /// Runs the unit in this mode. A process that is already in this mode is not restarted.
-    pub(super) fn run(&self, mode: Mode) -> Result<(), Failure> {
+    pub(crate) fn run(&self, mode: Mode) -> Result<(), Error> {
         self.select(mode)?;
         if self.mode()? != Some(mode) {
             self.unit.kill()?;
@@ -260,24 +261,24 @@ impl<'a> Host<'a> {
     }
 
     /// Kills the agent, and keeps the unit from starting until [`Self::run`].
-    pub(super) fn stop(&self) -> Result<(), Failure> {
+    pub(crate) fn stop(&self) -> Result<(), Error> {
         self.unit.select(&Start::Nothing)?;
         self.unit.kill()
     }
 
-    pub(super) async fn find_consul(&self, client: Client) -> Result<Consul, Failure> {
+    pub(crate) async fn find_consul(&self, client: Client) -> Result<Consul, Error> {
         Consul::find(client, Some(&self.record.directory)).await
     }
 
     /// An HTTP client for the isolated Consul.
-    pub(super) fn isolated_client(&self, token: Option<&str>) -> Result<Client, Failure> {
+    pub(crate) fn isolated_client(&self, token: Option<&str>) -> Result<Client, Error> {
         let client = Client::new(&self.socket_address());
         let client = client.and_then(|client| client.with_token(token.unwrap_or_default()));
-        client.map_err(Failure::because("Error connecting to Consul"))
+        client.map_err(Error::because("Error connecting to Consul"))
     }
 
     /// Removes the clients that have joined the new cluster from the record.
-    pub(super) async fn note_swapped_clients(&mut self, agent: &Client) {
+    pub(crate) async fn note_swapped_clients(&mut self, agent: &Client) {
         for member in agent.members().await.unwrap_or_default() {
             self.record.clients.remove(&member.name);
             self.record.clients.remove(&member.addr);
@@ -286,7 +287,7 @@ impl<'a> Host<'a> {
     }
 
     /// Adds the Consul agents that have tried to join the new cluster to the record. Their addresses serve as their names.
-    pub(super) async fn note_consul_clients(&mut self, agent: &Client) {
+    pub(crate) async fn note_consul_clients(&mut self, agent: &Client) {
         let stats = agent.stats().await.unwrap_or_default();
         let addresses = stats
             .get("serf_lan")
@@ -312,7 +313,7 @@ impl<'a> Host<'a> {
 
     /// Selects the addresses that [`Mode::Isolated`] blocks: the hosts that may run a Consul agent through which applications
     /// could write. Hosts that this server depends on are not blocked.
-    pub(super) fn block_possible_writers(&mut self) {
+    pub(crate) fn block_possible_writers(&mut self) {
         let Record {
             servers, outsiders, ..
         } = &self.record;
@@ -356,10 +357,10 @@ impl<'a> Host<'a> {
 }
 
 /// Repeats an attempt until it succeeds. After `wait`, returns the failure of the last one.
-pub(super) async fn retry<T>(
+pub(crate) async fn retry<T>(
     wait: Duration,
-    mut attempt: impl AsyncFnMut() -> Result<T, Failure>,
-) -> Result<T, Failure> {
+    mut attempt: impl AsyncFnMut() -> Result<T, Error>,
+) -> Result<T, Error> {
     let start = Instant::now();
     loop {
         match attempt().await {
@@ -369,7 +370,7 @@ pub(super) async fn retry<T>(
     }
 }
 
-async fn lock(unit: &Unit, wait: Duration) -> Result<FileLock, Failure> {
+async fn lock(unit: &Unit, wait: Duration) -> Result<FileLock, Error> {
     let path = unit.state_file("lock");
     let open = || {
         let directory = path.parent().unwrap_or(&path);
@@ -379,7 +380,7 @@ async fn lock(unit: &Unit, wait: Duration) -> Result<FileLock, Failure> {
             .and_then(|()| fs::File::create(&path))
             .map_err(|error| {
                 let path = path.display();
-                Failure::Message(format!(
+                Error::Refused(format!(
                     "Cannot write {path}: {error}. Run this command as root."
                 ))
             })
@@ -389,7 +390,7 @@ async fn lock(unit: &Unit, wait: Duration) -> Result<FileLock, Failure> {
     let holder = unit.state_file("pid");
     let busy = |_| {
         let pid = fs::read_to_string(&holder).unwrap_or_default();
-        Failure::Message(format!(
+        Error::Refused(format!(
             "Another 'agent takeover' command is running on this host. Wait until it ends, or end it with 'kill {pid}', which loses nothing."
         ))
     };
@@ -409,8 +410,8 @@ mod tests {
     #[test]
     fn takeover_records_of_release_0_6_0_are_read_without_losing_fields() {
         for stored in [
-            include_str!("../../../../tests/data-dirs/0.6.0/takeover/armed-client.json"),
-            include_str!("../../../../tests/data-dirs/0.6.0/takeover/swapped-server.json"),
+            include_str!("../../../../../tests/data-dirs/0.6.0/takeover/armed-client.json"),
+            include_str!("../../../../../tests/data-dirs/0.6.0/takeover/swapped-server.json"),
         ] {
             let record: Record = serde_json::from_str(stored).unwrap();
             let stored: serde_json::Value = serde_json::from_str(stored).unwrap();

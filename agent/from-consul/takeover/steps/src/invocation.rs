@@ -9,21 +9,21 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use crate::Failure;
+use crate::{Error, ParseFlags};
 use agent_config::{self as config, Loaded, Machine, Options};
 
 const REFUSED: &str = "This agent refuses Consul's configuration";
 
 /// How a process was started.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct Invocation {
-    pub(super) program: String,
-    pub(super) arguments: Vec<String>,
-    pub(super) working_directory: PathBuf,
+pub(crate) struct Invocation {
+    pub(crate) program: String,
+    pub(crate) arguments: Vec<String>,
+    pub(crate) working_directory: PathBuf,
 }
 
 impl Invocation {
-    pub(super) fn of(pid: u32) -> io::Result<Self> {
+    pub(crate) fn of(pid: u32) -> io::Result<Self> {
         let line = fs::read_to_string(format!("/proc/{pid}/cmdline"))?;
         let mut words = line.split_terminator('\0').map(str::to_owned);
         Ok(Self {
@@ -35,31 +35,28 @@ impl Invocation {
 
     /// Loads the configuration. Changes to the process's working directory first, because the configuration may have relative
     /// paths.
-    pub(super) fn load(&self) -> Result<Loaded, Failure> {
+    pub(crate) fn load(&self, parse_flags: ParseFlags) -> Result<Loaded, Error> {
         env::set_current_dir(&self.working_directory)
-            .map_err(Failure::because("Cannot enter Consul's working directory"))?;
+            .map_err(Error::because("Cannot enter Consul's working directory"))?;
 
-        let options = self.options()?;
+        let options = self.options(parse_flags)?;
         config::files::read(&options.paths, options.format)
             .and_then(|files| config::load(&files, &options.settings, &Machine::detect()))
-            .map_err(Failure::because(REFUSED))
+            .map_err(Error::because(REFUSED))
     }
 
-    pub(super) fn options(&self) -> Result<Options, Failure> {
+    pub(crate) fn options(&self, parse_flags: ParseFlags) -> Result<Options, Error> {
         // The first argument is `agent`.
         let flags = self.arguments.get(1..).unwrap_or_default();
-        crate::agent::parse(flags).map_err(|failure| match failure {
-            Failure::Usage(why) => Failure::because(REFUSED)(why),
-            other => other,
-        })
+        parse_flags(flags).map_err(Error::because(REFUSED))
     }
 }
 
 /// The path by which this binary was started. Symlinks are not resolved, because an upgrade may change their target.
 ///
 /// Call this before [`Invocation::load`] changes the working directory.
-pub(super) fn own_binary() -> Result<String, Failure> {
-    let target = env::current_exe().map_err(Failure::because("Cannot find this binary"))?;
+pub(crate) fn own_binary() -> Result<String, Error> {
+    let target = env::current_exe().map_err(Error::because("Cannot find this binary"))?;
     let name = env::args_os().next().unwrap_or_default();
     let search_path = env::var_os("PATH").unwrap_or_default();
     let path = find_link(Path::new(&name), &search_path, &target).unwrap_or(target);
@@ -81,7 +78,7 @@ fn find_link(name: &Path, search_path: &OsStr, target: &Path) -> Option<PathBuf>
 
 /// Finds Consul's process: the one that has the gossip snapshot file in this data directory open. A process in another container
 /// is not found.
-pub(super) fn consul_pid(directory: &Path) -> Option<u32> {
+pub(crate) fn consul_pid(directory: &Path) -> Option<u32> {
     let snapshot = directory.join("serf/local.snapshot").canonicalize().ok()?;
     let has_snapshot = |pid: &u32| {
         let descriptors = fs::read_dir(format!("/proc/{pid}/fd"));

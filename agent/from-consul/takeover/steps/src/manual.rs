@@ -5,9 +5,9 @@ use std::io;
 use std::os::unix::fs::{MetadataExt as _, lchown};
 use std::path::Path;
 
-use super::consul::Consul;
-use super::{UndoFlags, with_next};
-use crate::{CommandResult, Failure, Io, flags};
+use crate::consul::Consul;
+use crate::{Error, with_next};
+use agent_client::Client;
 use agent_data_dir as data_dir;
 use agent_env::Env;
 use agent_takeover::consul_raft::ConsulRaft;
@@ -18,10 +18,13 @@ use agent_takeover::{self as takeover, CANCEL, FORMER, probe};
 /// attempt.
 const ATTEMPTS_MAX: usize = 5;
 
-pub(super) async fn save(env: &Env, consul: &Consul, io: &mut Io<'_>) -> CommandResult {
+/// Saves the last snapshot of Consul's leader, which `client` queries. `data_dir` overrides the directory that Consul reports.
+pub async fn save(client: Client, data_dir: Option<&Path>) -> Result<String, Error> {
+    let env = &Env::real();
+    let consul = &Consul::find(client, data_dir).await?;
     let node = &consul.node;
     let Some(plan) = Plan::read(&consul.directory)?.filter(Plan::is_leader) else {
-        return Err(Failure::Message(format!(
+        return Err(Error::Refused(format!(
             "{node} was not prepared as the leader: run this command on the server that 'agent takeover prepare' has named."
         )));
     };
@@ -33,19 +36,17 @@ pub(super) async fn save(env: &Env, consul: &Consul, io: &mut Io<'_>) -> Command
         Fence::NoQuorum => "Consul has no quorum, and accepts no more writes",
         Fence::SameLog(_) => "If Consul accepts another write, this agent will refuse to start",
     };
-    writeln!(
-        io.out,
+    Ok(format!(
         "Saved all writes up to index {index}. {proof}.\nNext: replace Consul on {node} and on the clients."
-    )?;
-    Ok(0)
+    ))
 }
 
 /// Stores a snapshot of Consul's leader. Returns its index, and the proof that it contains all writes.
-pub(super) async fn save_snapshot(
+pub(crate) async fn save_snapshot(
     env: &Env,
     consul: &Consul,
     mut plan: Plan,
-) -> Result<(u64, Fence), Failure> {
+) -> Result<(u64, Fence), Error> {
     let node = &consul.node;
     let directory = &consul.directory;
     plan.fenced_by = probe::waiting_followers(env, &plan)
@@ -59,7 +60,7 @@ pub(super) async fn save_snapshot(
             .iter()
             .find(|peer| plan.servers().all(|known| known.id != peer.id))
         {
-            return Err(Failure::Message(format!(
+            return Err(Error::Refused(format!(
                 "Server {} has joined since the takeover began",
                 new.node
             )));
@@ -77,7 +78,7 @@ pub(super) async fn save_snapshot(
         let needed = match fence {
             // A commit index of 0 means that Consul has restarted. It then applies its log only once it has a quorum again.
             Fence::NoQuorum if raft.commit_index == 0 => {
-                return Err(Failure::Message(format!(
+                return Err(Error::Refused(format!(
                     "Consul has restarted on {node}, so its snapshot may lack writes, and the swap must be cancelled"
                 )));
             }
@@ -94,51 +95,48 @@ pub(super) async fn save_snapshot(
         give_to_owner(directory)?;
         return Ok((index, fence));
     }
-    Err(Failure::Message(
+    Err(Error::Refused(
         "Consul still accepts writes: stop the applications that write to it".to_owned(),
     ))
 }
 
-pub(super) async fn undo(env: &Env, flags: UndoFlags, io: &mut Io<'_>) -> CommandResult {
-    let Some(directory) = flags.data_dir.filter(|path| path.is_dir()) else {
-        return Err(Failure::Usage(
-            "-data-dir must name the agent's data directory".to_owned(),
-        ));
-    };
-    let _lock = data_dir::lock(&directory, "stop it first").map_err(Failure::from)?;
-    give_to_owner(&directory)?;
-    if takeover::has_former_raft(&directory) && !flags::on(flags.force) {
-        let has_formed = takeover::may_have_writes(env, &directory).await;
-        give_to_owner(&directory)?;
+/// Gives the data directory of a stopped agent back to Consul. `is_forced` accepts that Consul lacks the new cluster's writes.
+pub async fn undo(directory: &Path, is_forced: bool) -> Result<String, Error> {
+    let env = &Env::real();
+    let _lock = data_dir::lock(directory, "stop it first")?;
+    give_to_owner(directory)?;
+    if takeover::has_former_raft(directory) && !is_forced {
+        let has_formed = takeover::may_have_writes(env, directory).await;
+        give_to_owner(directory)?;
         if has_formed {
             let text = "The new cluster has formed, and may have writes that Consul's data lacks. Use 'agent takeover back', or copy these writes as docs/start/migration.md describes and add -force.";
-            return Err(Failure::Message(text.to_owned()));
+            return Err(Error::Refused(text.to_owned()));
         }
     }
-    let aside = takeover::undo(env, &directory)?;
-    give_to_owner(&directory)?;
-    if let Some(aside) = aside {
-        writeln!(
-            io.out,
-            "Moved this agent's Raft data to {}.",
+    let aside = takeover::undo(env, directory)?;
+    give_to_owner(directory)?;
+
+    let next = format!("Next: start Consul on {}.", directory.display());
+    Ok(match aside {
+        Some(aside) => format!(
+            "Moved this agent's Raft data to {}.\n{next}",
             aside.display()
-        )?;
-    }
-    writeln!(io.out, "Next: start Consul on {}.", directory.display())?;
-    Ok(0)
+        ),
+        None => next,
+    })
 }
 
-pub(super) fn raft_of(directory: &Path) -> Result<ConsulRaft, Failure> {
+pub(crate) fn raft_of(directory: &Path) -> Result<ConsulRaft, Error> {
     ConsulRaft::find(directory).ok_or_else(|| {
         let directory = directory.display();
-        Failure::Message(format!(
+        Error::Refused(format!(
             "{directory} has no Raft data of Consul: copy the data with 'agent migrate' instead."
         ))
     })
 }
 
 /// Changes the owner of the files that root has written to the agent's user, which is the owner of the gossip data.
-pub(super) fn give_to_owner(directory: &Path) -> Result<(), Failure> {
+pub(crate) fn give_to_owner(directory: &Path) -> Result<(), Error> {
     fn give(path: &Path, owner: &fs::Metadata) -> io::Result<()> {
         let found = fs::symlink_metadata(path)?;
         if found.is_dir() {
@@ -168,7 +166,7 @@ pub(super) fn give_to_owner(directory: &Path) -> Result<(), Failure> {
     let given = paths
         .filter(|path| path.exists())
         .try_for_each(|path| give(&path, &owner));
-    given.map_err(Failure::because(
+    given.map_err(Error::because(
         "Error giving the new files to the agent's user",
     ))
 }

@@ -1,30 +1,37 @@
 //! `agent takeover prepare`: rehearses the swap, and records the result in Consul's data directory.
 
-use super::board::Board;
-use super::consul::{self, Consul};
-use super::invocation::own_binary;
-use super::manual::give_to_owner;
-use super::{PrepareFlags, ensure, rehearsal, swapped};
-use crate::{Failure, Io, flags};
+use std::path::Path;
+
+use crate::board::Board;
+use crate::consul::{self, Consul};
+use crate::invocation::own_binary;
+use crate::manual::give_to_owner;
+use crate::{Error, Observer, ParseFlags, ensure, rehearsal, swapped};
+use agent_client::Client;
 use agent_env::Env;
 use agent_local::consul_files::Registrations;
 use agent_takeover::plan::{self, Plan};
 use agent_types::escape;
 
-pub(super) async fn prepare(
-    env: &Env,
-    flags: PrepareFlags,
-    io: &mut Io<'_>,
-) -> Result<String, Failure> {
-    let client = flags.consul.api.client(io)?;
+/// Rehearses the swap on the host of the Consul agent that `client` queries. A failure disarms the host.
+///
+/// `data_dir` overrides the directory that Consul reports. `is_forced` accepts the errors that the rehearsal finds.
+pub async fn prepare(
+    client: Client,
+    data_dir: Option<&Path>,
+    is_forced: bool,
+    parse_flags: ParseFlags,
+    observer: &mut dyn Observer,
+) -> Result<String, Error> {
+    let env = &Env::real();
     if let Some(node) = consul::swapped_node(&client).await? {
         return Ok(swapped(&node));
     }
 
-    let consul = Consul::find(client, flags.consul.data_dir.as_deref()).await?;
-    let prepared = rehearse(env, &consul, flags::on(flags.force), io).await;
+    let consul = Consul::find(client, data_dir).await?;
+    let prepared = rehearse(env, &consul, is_forced, parse_flags, observer).await;
     if prepared.is_err() {
-        disarm(env, &consul, io).await?;
+        disarm(env, &consul, observer).await?;
     }
     prepared
 }
@@ -33,19 +40,20 @@ async fn rehearse(
     env: &Env,
     consul: &Consul,
     is_forced: bool,
-    io: &mut Io<'_>,
-) -> Result<String, Failure> {
+    parse_flags: ParseFlags,
+    observer: &mut dyn Observer,
+) -> Result<String, Error> {
     let node = &consul.node;
     let directory = &consul.directory;
     let registrations =
-        Registrations::read(directory).map_err(Failure::because(&format!("Error on {node}")))?;
+        Registrations::read(directory).map_err(Error::because(&format!("Error on {node}")))?;
     let plan = if consul.is_server {
         Some(consul.plan().await?)
     } else {
         None
     };
 
-    let mut findings = rehearsal::check_host(consul, &own_binary()?).await?;
+    let mut findings = rehearsal::check_host(consul, &own_binary()?, parse_flags).await?;
     if plan.as_ref().is_some_and(Plan::is_leader) {
         rehearsal::check_cluster(consul, &mut findings).await?;
     }
@@ -54,7 +62,7 @@ async fn rehearse(
         .extend_from_slice(registrations.left_out());
     for (kind, findings) in [("Warning", &findings.warnings), ("Error", &findings.errors)] {
         for finding in findings {
-            io.warn(escape::lines(&format!("{kind} on {node}: {finding}")));
+            observer.warn(&escape::lines(&format!("{kind} on {node}: {finding}")));
         }
     }
     ensure(findings.errors.is_empty() || is_forced, || {
@@ -79,7 +87,7 @@ async fn rehearse(
             .map(|server| server.gossip)
             .collect();
         if servers.is_empty() {
-            io.warn(format!("No server is visible to this token on {node}: the agent needs retry_join to find the servers after the swap."));
+            observer.warn(&format!("No server is visible to this token on {node}: the agent needs retry_join to find the servers after the swap."));
         }
         plan::write_servers(env, directory, &servers)?;
         "a client".to_owned()
@@ -92,7 +100,7 @@ async fn rehearse(
 }
 
 /// Prevents this host from swapping, and stops the servers from counting it as armed. Unlike `cancel`, this does not need root.
-async fn disarm(env: &Env, consul: &Consul, io: &mut Io<'_>) -> Result<(), Failure> {
+async fn disarm(env: &Env, consul: &Consul, observer: &mut dyn Observer) -> Result<(), Error> {
     let node = &consul.node;
     let may_be_armed = plan::is_rehearsed(&consul.directory);
     let deleted = Board(&consul.client).disarm(node).await;
@@ -100,8 +108,8 @@ async fn disarm(env: &Env, consul: &Consul, io: &mut Io<'_>) -> Result<(), Failu
 
     match deleted {
         _ if !may_be_armed => {}
-        Ok(()) => io.warn(format!("{node} is now disarmed.")),
-        Err(_) => io.warn(format!(
+        Ok(()) => observer.warn(&format!("{node} is now disarmed.")),
+        Err(_) => observer.warn(&format!(
             "The KV key that marks {node} as armed could not be deleted, so the servers may still count this host as armed. If a swap is unfinished, repeat 'agent takeover swap' on all servers. Otherwise run 'agent takeover cancel' on {node}."
         )),
     }

@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use super::consul::{Consul, has_start_join};
-use super::invocation::{Invocation, consul_pid};
-use crate::{Failure, validate};
+use crate::consul::{Consul, has_start_join};
+use crate::invocation::{Invocation, consul_pid};
+use crate::{Error, ParseFlags};
 use agent_acl::DefaultPolicy;
 use agent_client::{AgentMember, MemberStatus};
 use agent_config::Config;
@@ -25,11 +25,11 @@ mod process;
 
 /// The result of a rehearsal, as messages for the user.
 #[derive(Debug, Default)]
-pub(super) struct Findings {
+pub(crate) struct Findings {
     /// Things that the swap would break.
-    pub(super) errors: Vec<String>,
+    pub(crate) errors: Vec<String>,
     /// Things that the swap would omit, and checks that could not be performed.
-    pub(super) warnings: Vec<String>,
+    pub(crate) warnings: Vec<String>,
 }
 
 impl Findings {
@@ -43,18 +43,21 @@ impl Findings {
 }
 
 /// Checks that `binary` can replace Consul on this host. As a side effect, changes this process's working directory to Consul's.
-pub(super) async fn check_host(consul: &Consul, binary: &str) -> Result<Findings, Failure> {
+pub(crate) async fn check_host(
+    consul: &Consul,
+    binary: &str,
+    parse_flags: ParseFlags,
+) -> Result<Findings, Error> {
     let mut findings = Findings::default();
     findings.errors.extend(separate_raft(&consul.directory));
-    match check_process(consul, Path::new(binary), &mut findings).await {
-        Err(Failure::Message(why)) => findings.errors.push(why),
-        other => other?,
+    if let Err(why) = check_process(consul, Path::new(binary), parse_flags, &mut findings).await {
+        findings.errors.push(why.to_string());
     }
     Ok(findings)
 }
 
 /// Checks the data and the other datacenters. Runs on the leader.
-pub(super) async fn check_cluster(consul: &Consul, findings: &mut Findings) -> Result<(), Failure> {
+pub(crate) async fn check_cluster(consul: &Consul, findings: &mut Findings) -> Result<(), Error> {
     let warnings = cluster_warnings(&consul.about, consul.primary.as_deref());
     findings.warnings.extend(warnings);
     data::check(consul, findings).await
@@ -63,8 +66,9 @@ pub(super) async fn check_cluster(consul: &Consul, findings: &mut Findings) -> R
 async fn check_process(
     consul: &Consul,
     binary: &Path,
+    parse_flags: ParseFlags,
     findings: &mut Findings,
-) -> Result<(), Failure> {
+) -> Result<(), Error> {
     let found = consul_pid(&consul.directory)
         .and_then(|pid| Invocation::of(pid).ok().zip(Process::read(pid)));
     let Some((invocation, process)) = found else {
@@ -75,7 +79,7 @@ async fn check_process(
     };
     findings.errors.extend(process.execution_error(binary));
 
-    let loaded = invocation.load()?;
+    let loaded = invocation.load(parse_flags)?;
     let config = &loaded.config;
     findings.warnings.extend(loaded.warnings);
     findings
@@ -96,7 +100,7 @@ async fn check_process(
         .errors
         .extend(lowest_port.and_then(|port| process.capability_error(binary, port)));
 
-    let tls = Arc::new(validate::check(config)?);
+    let tls = Arc::new(agent_validate::check(config)?);
     findings
         .warnings
         .extend(tls.defect().map(|defect| defect.to_string()));
@@ -211,22 +215,27 @@ mod tests {
     #[test]
     fn takeover_check_warns_about_settings_that_a_restart_would_lose() {
         let old = json!({"DebugConfig": {"StartJoinAddrsLAN": ["a"]}, "Stats": {"serf_lan": {"encrypted": "true"}}});
-        for (flags, wanted) in [
-            ("-hcl=acl{enabled=true}", Some("set-agent-token")),
-            (r#"-hcl=acl{enabled=true,tokens{agent="a"}}"#, None),
-            ("-hcl=acl{enabled=true,enable_token_persistence=true}", None),
-            ("-disable-keyring-file", Some("gossip key")),
-            ("-server -join=a", Some("retry_join")),
-            ("-server -retry-join=a", None),
-            ("-join=a", None),
+        for (settings, wanted) in [
+            ("acl { enabled = true }", Some("set-agent-token")),
+            (r#"acl { enabled = true, tokens { agent = "a" } }"#, None),
+            (
+                "acl { enabled = true, enable_token_persistence = true }",
+                None,
+            ),
+            ("disable_keyring_file = true", Some("gossip key")),
+            ("server = true\nstart_join = [\"a\"]", Some("retry_join")),
+            ("server = true\nretry_join = [\"a\"]", None),
+            ("start_join = [\"a\"]", None),
         ] {
-            let config =
-                crate::agent::tests::config(&format!("-data-dir=/d -bind=127.0.0.1 {flags}"));
+            let text = format!("data_dir = \"/d\"\nbind_addr = \"127.0.0.1\"\n{settings}");
+            let config = agent_config::testing::load_text("a.hcl", &text)
+                .unwrap()
+                .config;
             let warnings = restart_warnings(&config, &old);
-            assert_eq!(warnings.len(), usize::from(wanted.is_some()), "{flags}");
+            assert_eq!(warnings.len(), usize::from(wanted.is_some()), "{settings}");
             assert!(
                 wanted.is_none_or(|text| warnings[0].contains(text)),
-                "{flags}"
+                "{settings}"
             );
             assert!(config.acl.enabled || restart_warnings(&config, &json!({})).is_empty());
         }

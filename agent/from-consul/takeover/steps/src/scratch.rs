@@ -16,7 +16,7 @@ use bytes::Bytes;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use crate::Failure;
+use crate::Error;
 use agent_client::{Client, api};
 use agent_config::Machine;
 use agent_env::{OsRandom, Random as _};
@@ -34,7 +34,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const CONFIG: &str = "config.json";
 
 /// The running server. Dropping it ends the process and deletes its files.
-pub(super) struct Scratch {
+pub(crate) struct Scratch {
     process: Child,
     directory: PrivateDirectory,
     client: Client,
@@ -45,35 +45,35 @@ struct PrivateDirectory(PathBuf);
 
 impl Scratch {
     /// Starts a server and restores `archive`. ACLs are enabled if there is a token.
-    pub(super) async fn start(
+    pub(crate) async fn start(
         archive: Bytes,
         datacenter: &str,
         management_token: Option<&str>,
-    ) -> Result<Self, Failure> {
+    ) -> Result<Self, Error> {
         let mut started = Self::start_empty(datacenter, management_token).await;
         for _ in 1..STARTS_MAX {
             if started.is_err() {
                 started = Self::start_empty(datacenter, management_token).await;
             }
         }
-        let mut scratch = started.map_err(Failure::because(
+        let mut scratch = started.map_err(Error::because(
             "Cannot start a temporary server (TMPDIR selects its directory)",
         ))?;
 
         let client = scratch.client.with_timeout(RESTORE_TIME_MAX);
         let restored = client.execute(&api::snapshot::restore(archive)).await;
-        restored.map_err(Failure::because(
+        restored.map_err(Error::because(
             "Cannot restore the snapshot into a temporary server",
         ))?;
 
         // Wait again, because the leader has to add the management token if the snapshot lacks it.
         let ready = scratch.wait_until_ready().await;
-        ready.map_err(Failure::because("The temporary server does not respond"))?;
+        ready.map_err(Error::because("The temporary server does not respond"))?;
         Ok(scratch)
     }
 
     /// A client that sends the management token.
-    pub(super) fn client(&self) -> Client {
+    pub(crate) fn client(&self) -> Client {
         self.client.clone()
     }
 

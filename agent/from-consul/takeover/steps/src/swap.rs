@@ -6,13 +6,12 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::board::Board;
-use super::consul::{Consul, swapped_node};
-use super::fallback::Baseline;
-use super::host::{Host, Mode, POLL_INTERVAL, Phase, retry};
-use super::invocation::own_binary;
-use super::{Step, arm, back, ensure, manual, names, rehearsal, swapped, with_next};
-use crate::Failure;
+use crate::board::Board;
+use crate::consul::{Consul, swapped_node};
+use crate::fallback::Baseline;
+use crate::host::{Host, Mode, POLL_INTERVAL, Phase, retry};
+use crate::invocation::own_binary;
+use crate::{Error, Step, arm, back, ensure, manual, names, rehearsal, swapped, with_next};
 use agent_client::Client;
 use agent_local::consul_files::Registrations;
 use agent_takeover::plan::{self, Fence, Plan};
@@ -29,9 +28,10 @@ const REPEAT_OR_CANCEL: &str = "repeat 'agent takeover swap' on all servers at o
 /// skips that request only if it knows no server of the primary.
 const RESTART_SECONDARY: &str = "If Consul keeps logging 'failed to establish leadership', it needs a restart: see \"Secondary datacenters\" in docs/start/migration.md.";
 
-pub(super) async fn swap(step: &Step) -> Result<String, Failure> {
+/// Replaces Consul with this binary. On a client, does what an armed client does by itself.
+pub async fn swap(step: &Step) -> Result<String, Error> {
     let binary = own_binary()?;
-    let mut host = match Host::open(&step.unit, step.wait).await? {
+    let mut host = match Host::open(step).await? {
         Some(host) => host,
         None => {
             // The host may already be swapped although it has no takeover record, because the last step of the migration guide
@@ -39,7 +39,7 @@ pub(super) async fn swap(step: &Step) -> Result<String, Failure> {
             if let Ok(Some(node)) = swapped_node(&step.client).await {
                 return Ok(swapped(&node));
             }
-            Host::discover(&step.unit, step.wait).await?
+            Host::discover(step).await?
         }
     };
     if !Path::new(&host.record.agent).is_file() || host.mode()?.is_none() {
@@ -60,7 +60,7 @@ pub(super) async fn swap(step: &Step) -> Result<String, Failure> {
     match host.record.phase {
         Phase::Disarmed => {
             let text = format!("{node} is not armed: run 'agent takeover arm' on all hosts first.");
-            return Err(Failure::Message(text));
+            return Err(Error::Refused(text));
         }
         Phase::Armed | Phase::Swapping => {
             let plan = meet(&mut host, step).await?;
@@ -75,7 +75,7 @@ pub(super) async fn swap(step: &Step) -> Result<String, Failure> {
 }
 
 /// Waits until all servers run this command with the same plan, or one of them has started to swap with that plan.
-async fn meet(host: &mut Host<'_>, step: &Step) -> Result<Plan, Failure> {
+async fn meet(host: &mut Host<'_>, step: &Step) -> Result<Plan, Error> {
     let begun = async |host: &Host<'_>, plan: &Plan| {
         let has_plan = |seen: &Seen| matches!(seen, Seen::Agent(progress) if progress.cluster == plan.cluster());
         host.unit.is_switched() || host.see_servers().await.iter().any(has_plan)
@@ -124,7 +124,7 @@ async fn meet(host: &mut Host<'_>, step: &Step) -> Result<Plan, Failure> {
 }
 
 /// Checks that all hosts are armed and that this server is still ready, and records the plan.
-async fn begin(host: &mut Host<'_>, step: &Step) -> Result<Plan, Failure> {
+async fn begin(host: &mut Host<'_>, step: &Step) -> Result<Plan, Error> {
     let seen = host.see_servers().await;
     ensure(
         !seen.iter().any(|seen| matches!(seen, Seen::Agent(_))),
@@ -193,14 +193,13 @@ async fn begin(host: &mut Host<'_>, step: &Step) -> Result<Plan, Failure> {
 
 /// Repeats the checks of `arm` and `prepare`, which may have run days ago. No server stops Consul before all servers have passed
 /// these checks.
-async fn check_again(host: &Host<'_>, consul: &Consul, plan: &Plan) -> Result<(), Failure> {
+async fn check_again(host: &Host<'_>, consul: &Consul, plan: &Plan) -> Result<(), Error> {
     let node = &host.record.node;
     arm::check(host, consul)?;
-    Registrations::read(&consul.directory)
-        .map_err(Failure::because(&format!("Error on {node}")))?;
+    Registrations::read(&consul.directory).map_err(Error::because(&format!("Error on {node}")))?;
 
     let accepted = plan::accepted_errors(&consul.directory);
-    let mut errors = rehearsal::check_host(consul, &host.record.agent)
+    let mut errors = rehearsal::check_host(consul, &host.record.agent, host.parse_flags)
         .await?
         .errors;
     errors.retain(|error| !accepted.contains(error));
@@ -219,7 +218,7 @@ async fn check_again(host: &Host<'_>, consul: &Consul, plan: &Plan) -> Result<()
 }
 
 /// Checks that the new agent can start. On the leader, this includes saving the final snapshot.
-async fn make_ready(host: &Host<'_>, step: &Step, plan: &Plan) -> Result<(), Failure> {
+async fn make_ready(host: &Host<'_>, step: &Step, plan: &Plan) -> Result<(), Error> {
     let env = &host.env;
     let directory = &host.record.directory;
     let mode = host.mode()?;
@@ -256,7 +255,7 @@ async fn make_ready(host: &Host<'_>, step: &Step, plan: &Plan) -> Result<(), Fai
 
 /// Saves the snapshot of a single-server cluster. Such a server can still commit writes, since it needs no followers, so this
 /// checks that its log has not changed between the snapshot and the stop.
-async fn save_only_server(host: &Host<'_>, step: &Step, plan: &Plan) -> Result<(), Failure> {
+async fn save_only_server(host: &Host<'_>, step: &Step, plan: &Plan) -> Result<(), Error> {
     let save = async |client: Client| {
         let consul = host.find_consul(client).await?;
         let (_, fence) = manual::save_snapshot(&host.env, &consul, plan.clone()).await?;
@@ -282,7 +281,7 @@ async fn save_only_server(host: &Host<'_>, step: &Step, plan: &Plan) -> Result<(
 }
 
 /// Lets a server that has started to return to Consul rejoin the new cluster, without data.
-async fn rejoin(host: &mut Host<'_>) -> Result<(), Failure> {
+async fn rejoin(host: &mut Host<'_>) -> Result<(), Error> {
     let seen = host.see_servers().await;
     let serving = seen.iter().find_map(Seen::serving_cluster);
     let plan = host
@@ -303,7 +302,7 @@ async fn rejoin(host: &mut Host<'_>) -> Result<(), Failure> {
 }
 
 /// Waits for the new leader and for the clients.
-async fn finish(host: &mut Host<'_>, step: &Step) -> Result<String, Failure> {
+async fn finish(host: &mut Host<'_>, step: &Step) -> Result<String, Error> {
     let node = host.record.node.clone();
     let serving = retry(host.wait, async || {
         for own in host
@@ -318,7 +317,7 @@ async fn finish(host: &mut Host<'_>, step: &Step) -> Result<String, Failure> {
         Ok(())
     });
     if serving.await.is_err() {
-        return Err(Failure::Message(format!(
+        return Err(Error::Refused(format!(
             "{node} has no leader yet ({}). See 'journalctl -u {}' on the servers.\nNext: {REPEAT_OR_CANCEL}",
             host.describe(&host.see_servers().await),
             host.unit.name

@@ -12,8 +12,8 @@ use std::process::Command;
 
 use ipnet::IpNet;
 
-use super::invocation::Invocation;
-use crate::Failure;
+use crate::Error;
+use crate::invocation::Invocation;
 use agent_env::{RealDisk, write_atomic};
 
 /// Names of the drop-in files. systemd reads drop-ins in the order of their names, so the prefix `zz-` makes these come last.
@@ -28,22 +28,22 @@ const BOUND: &str = "bound";
 const HEADER: &str = "# Written by 'agent takeover'.";
 
 /// Drop-in that stops the unit with SIGKILL, because a graceful leave would end the node's sessions and remove a server from the
-/// Raft configuration. The drop-in declares SIGKILL a successful exit, so that systemd does not start the units in `OnFailure=`.
+/// Raft configuration. The drop-in declares SIGKILL a successful exit, so that systemd does not start the units in `OnError=`.
 const KILL: &str = "[Service]\nExecStop=\nKillSignal=SIGKILL\nSuccessExitStatus=SIGKILL\n";
 
 /// The `systemctl` flag that affects only this unit. Without it, systemd would also stop every unit that requires Consul.
 const ONLY_THIS_UNIT: &str = "--job-mode=ignore-requirements";
 
 /// Consul's systemd service.
-pub(super) struct Unit {
+pub struct Unit {
     /// The unit's name without `.service`.
-    pub(super) name: String,
+    pub(crate) name: String,
     /// Prefix for the paths of systemd's directories.
     root: PathBuf,
 }
 
 /// What the unit starts.
-pub(super) enum Start<'a> {
+pub(crate) enum Start<'a> {
     /// The command of Consul's own unit file.
     Original,
     /// Another command with the same arguments.
@@ -59,57 +59,54 @@ pub(super) enum Start<'a> {
 }
 
 impl Unit {
-    pub(super) fn new(name: &str, root: PathBuf) -> Result<Self, Failure> {
+    /// The unit with this name, or `None` if that is no valid name. `root` is `/`, except in tests.
+    pub fn new(name: &str, root: PathBuf) -> Option<Self> {
         let name = name.strip_suffix(".service").unwrap_or(name).to_owned();
         let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_.@:".contains(c);
-        if !name.starts_with(char::is_alphanumeric) || !name.chars().all(is_allowed) {
-            return Err(Failure::Usage(format!(
-                "-unit: {name:?} is not the name of a systemd unit"
-            )));
-        }
-        Ok(Self { name, root })
+        let is_valid = name.starts_with(char::is_alphanumeric) && name.chars().all(is_allowed);
+        is_valid.then_some(Self { name, root })
     }
 
     /// A file of this unit in the state directory, which only root can change.
-    pub(super) fn state_file(&self, extension: &str) -> PathBuf {
+    pub(crate) fn state_file(&self, extension: &str) -> PathBuf {
         let name = format!("{STATE_DIRECTORY}/{}.{extension}", self.name);
         self.root.join(name)
     }
 
     /// All units of this host that have a state file with this extension.
-    pub(super) fn with_state_file(&self, extension: &str) -> Vec<Self> {
+    pub(crate) fn with_state_file(&self, extension: &str) -> Vec<Self> {
         let entries = fs::read_dir(self.root.join(STATE_DIRECTORY));
         let units = entries.into_iter().flatten().filter_map(|entry| {
             let file = entry.ok()?.file_name();
             let name = file.to_str()?.strip_suffix(&format!(".{extension}"))?;
-            Self::new(name, self.root.clone()).ok()
+            Self::new(name, self.root.clone())
         });
         units.collect()
     }
 
-    pub(super) fn main_pid(&self) -> Result<Option<u32>, Failure> {
+    pub(crate) fn main_pid(&self) -> Result<Option<u32>, Error> {
         let pid = property(&self.service(), "MainPID")?.parse().ok();
         Ok(pid.filter(|pid| *pid != 0))
     }
 
-    pub(super) fn running(&self) -> Result<Option<Invocation>, Failure> {
+    pub(crate) fn running(&self) -> Result<Option<Invocation>, Error> {
         Ok(self.main_pid()?.and_then(|pid| Invocation::of(pid).ok()))
     }
 
     /// Whether the unit was stopped on purpose, or has not been started.
-    pub(super) fn is_inactive(&self) -> Result<bool, Failure> {
+    pub(crate) fn is_inactive(&self) -> Result<bool, Error> {
         Ok(property(&self.service(), "ActiveState")? == "inactive")
     }
 
-    pub(super) fn is_switched(&self) -> bool {
+    pub(crate) fn is_switched(&self) -> bool {
         self.drop_in("etc", COMMAND_FILE).exists()
     }
 
     /// The arguments in the original `ExecStart`, as they are written there.
-    pub(super) fn arguments(&self) -> Result<String, Failure> {
+    pub(crate) fn arguments(&self) -> Result<String, Error> {
         let files = systemctl(&["cat", &self.service()])?;
         original_arguments(&files).ok_or_else(|| {
-            Failure::Message(format!(
+            Error::Refused(format!(
                 "The ExecStart of {} must have the form 'PATH agent FLAGS', without a shell or a wrapper. Change it, or swap this host by hand (docs/start/migration.md).",
                 self.service()
             ))
@@ -117,7 +114,7 @@ impl Unit {
     }
 
     /// Sets the command for the next start. The change takes effect with [`Self::kill`] or [`Self::reload`].
-    pub(super) fn select(&self, start: &Start<'_>) -> Result<(), Failure> {
+    pub(crate) fn select(&self, start: &Start<'_>) -> Result<(), Error> {
         let path = self.drop_in("etc", COMMAND_FILE);
         match start {
             Start::Original => remove(&path),
@@ -142,7 +139,7 @@ impl Unit {
     }
 
     /// Stops the unit with SIGKILL. Every later stop also uses SIGKILL until [`Self::reload`] is called.
-    pub(super) fn kill(&self) -> Result<(), Failure> {
+    pub(crate) fn kill(&self) -> Result<(), Error> {
         let bound = self.bound()?;
         if !bound.is_empty() {
             let all = [self.stopped_bound(), bound].concat();
@@ -153,7 +150,7 @@ impl Unit {
         systemctl(&["stop", ONLY_THIS_UNIT, &self.service()]).map(drop)
     }
 
-    pub(super) fn start(&self) -> Result<(), Failure> {
+    pub(crate) fn start(&self) -> Result<(), Error> {
         // Reset systemd's start rate limit. Ignore the error, which occurs for a stopped unit that systemd has unloaded.
         let _ = systemctl(&["reset-failed", &self.service()]);
         // Do not block: with `Type=notify`, Consul is ready only after it has joined other agents.
@@ -161,7 +158,7 @@ impl Unit {
     }
 
     /// The active units that systemd stops whenever Consul stops: those with `BindsTo`, and the units that need them.
-    pub(super) fn bound(&self) -> Result<Vec<String>, Failure> {
+    pub(crate) fn bound(&self) -> Result<Vec<String>, Error> {
         let mut found = Vec::new();
         let mut lists = vec![property(&self.service(), "BoundBy")?];
         while let Some(list) = lists.pop() {
@@ -179,7 +176,7 @@ impl Unit {
     }
 
     /// Starts the other units that [`Self::kill`] has stopped together with Consul.
-    pub(super) fn start_bound(&self) -> Result<(), Failure> {
+    pub(crate) fn start_bound(&self) -> Result<(), Error> {
         for unit in self.stopped_bound() {
             // Ignore errors, so that a unit that has since been removed or masked does not stop the takeover.
             let _ = systemctl(&["start", "--no-block", "--", &unit]);
@@ -193,13 +190,13 @@ impl Unit {
         units.map(str::to_owned).collect()
     }
 
-    pub(super) fn reload(&self) -> Result<(), Failure> {
+    pub(crate) fn reload(&self) -> Result<(), Error> {
         remove(&self.drop_in("run", KILL_FILE))?;
         systemctl(&["daemon-reload"]).map(drop)
     }
 
     /// Installs and starts the unit that swaps an armed client.
-    pub(super) fn install_watcher(&self, agent: &str) -> Result<(), Failure> {
+    pub(crate) fn install_watcher(&self, agent: &str) -> Result<(), Error> {
         let text = format!(
             "[Unit]\nDescription=Replace Consul once its servers are replaced\n\n\
              [Service]\nExecStart={} takeover watch -unit={}\nRestart=on-failure\nRestartSec=3\n\n\
@@ -214,7 +211,7 @@ impl Unit {
     }
 
     /// Removes the watcher unit. Its process exits by itself.
-    pub(super) fn remove_watcher(&self) -> Result<(), Failure> {
+    pub(crate) fn remove_watcher(&self) -> Result<(), Error> {
         if self.watcher_file().exists() {
             systemctl(&["disable", "--no-reload", &self.watcher()])?;
             remove(&self.watcher_file())?;
@@ -223,7 +220,7 @@ impl Unit {
         Ok(())
     }
 
-    pub(super) fn watcher(&self) -> String {
+    pub(crate) fn watcher(&self) -> String {
         format!("{}-takeover.service", self.name.replace('@', "-"))
     }
 
@@ -294,7 +291,7 @@ fn quote(word: &str) -> String {
 }
 
 /// Whether a unit runs, or is about to start, as during a boot.
-fn is_wanted(unit: &str) -> Result<bool, Failure> {
+fn is_wanted(unit: &str) -> Result<bool, Error> {
     let has_job = !matches!(property(unit, "Job")?.as_str(), "" | "0");
     Ok(has_job
         || !matches!(
@@ -303,43 +300,37 @@ fn is_wanted(unit: &str) -> Result<bool, Failure> {
         ))
 }
 
-fn property(unit: &str, name: &str) -> Result<String, Failure> {
+fn property(unit: &str, name: &str) -> Result<String, Error> {
     let line = systemctl(&["show", "-p", name, "--", unit])?;
     let (_, value) = line.trim().split_once('=').unwrap_or_default();
     Ok(value.to_owned())
 }
 
-fn systemctl(arguments: &[&str]) -> Result<String, Failure> {
+fn systemctl(arguments: &[&str]) -> Result<String, Error> {
     let failed = format!("'systemctl {}' failed", arguments.join(" "));
     let output = Command::new("systemctl").args(arguments).output();
-    let output = output.map_err(Failure::because(&failed))?;
+    let output = output.map_err(Error::because(&failed))?;
     if !output.status.success() {
         let why = String::from_utf8_lossy(&output.stderr);
-        return Err(Failure::because(&failed)(why.trim()));
+        return Err(Error::because(&failed)(why.trim()));
     }
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-fn write(path: &Path, text: &str) -> Result<(), Failure> {
+fn write(path: &Path, text: &str) -> Result<(), Error> {
     let write = || {
         path.parent().map_or(Ok(()), fs::create_dir_all)?;
         write_atomic(&RealDisk, path, format!("{HEADER}\n{text}").as_bytes())?;
         fs::set_permissions(path, fs::Permissions::from_mode(0o644))
     };
-    write().map_err(Failure::because(&format!(
-        "Cannot write {}",
-        path.display()
-    )))
+    write().map_err(Error::because(&format!("Cannot write {}", path.display())))
 }
 
-fn remove(path: &Path) -> Result<(), Failure> {
+fn remove(path: &Path) -> Result<(), Error> {
     let sync = |()| fs::File::open(path.parent().unwrap_or(path))?.sync_all();
     match fs::remove_file(path).and_then(sync) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        removed => removed.map_err(Failure::because(&format!(
-            "Cannot remove {}",
-            path.display()
-        ))),
+        removed => removed.map_err(Error::because(&format!("Cannot remove {}", path.display()))),
     }
 }
 

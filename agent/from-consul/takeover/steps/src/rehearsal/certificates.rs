@@ -13,7 +13,7 @@ use tokio_rustls::rustls::{self, CertificateError};
 
 use super::listeners::is_in_use;
 use super::{Consul, Findings};
-use crate::Failure;
+use crate::Error;
 use agent_client::tls::ClientTls;
 use agent_config::{Config, TlsInterface};
 use agent_env::{BoxStream, Listener, Net as _, RealNet, Threads};
@@ -39,7 +39,7 @@ pub(super) async fn check_rpc(
     config: &Config,
     tls: &Tls,
     findings: &mut Findings,
-) -> Result<(), Failure> {
+) -> Result<(), Error> {
     if !tls.verifies_servers() {
         return Ok(());
     }
@@ -89,13 +89,13 @@ pub(super) async fn check_apis(
     tls: &Arc<Tls>,
     connected_ports: &BTreeSet<u16>,
     findings: &mut Findings,
-) -> Result<(), Failure> {
+) -> Result<(), Error> {
     if config.auto_encrypt.tls {
         let failed = "Cannot create a substitute for the certificate of auto_encrypt";
         let own = rcgen::generate_simple_self_signed(["localhost".to_owned()]);
-        let own = own.map_err(Failure::because(failed))?;
+        let own = own.map_err(Error::because(failed))?;
         tls.set_own_certificate(&own.cert.pem(), &own.signing_key.serialize_pem())
-            .map_err(Failure::because(failed))?;
+            .map_err(Error::because(failed))?;
     }
     let failure = |name: &str, error: io::Error| {
         format!(

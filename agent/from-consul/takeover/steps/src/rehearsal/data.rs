@@ -9,8 +9,8 @@ use serde_json::Value;
 
 use super::compare::{Differences, Kind, list};
 use super::{Consul, Findings, text};
-use crate::Failure;
-use crate::takeover::scratch::Scratch;
+use crate::Error;
+use crate::scratch::Scratch;
 use agent_client::api::{self, Request, acl};
 use agent_client::{Client, archive};
 use agent_data_dir::consul_snapshot::ConsulSnapshot;
@@ -89,7 +89,7 @@ struct Comparison<'a> {
 }
 
 /// Reports what the conversion leaves out, and which responses would change.
-pub(super) async fn check(consul: &Consul, findings: &mut Findings) -> Result<(), Failure> {
+pub(super) async fn check(consul: &Consul, findings: &mut Findings) -> Result<(), Error> {
     let (
         original,
         ConsulSnapshot {
@@ -116,7 +116,7 @@ pub(super) async fn check(consul: &Consul, findings: &mut Findings) -> Result<()
     let env = Env::real();
     let now_ms = env.clock.unix_ms();
     let store = first_state(&original, now_ms)
-        .map_err(Failure::because("Cannot convert Consul's snapshot"))?;
+        .map_err(Error::because("Cannot convert Consul's snapshot"))?;
     drop(original);
 
     let failed_nodes = store
@@ -135,11 +135,11 @@ pub(super) async fn check(consul: &Consul, findings: &mut Findings) -> Result<()
     let datacenter = text(&consul.about["Config"], "Datacenter");
     let scratch = match Scratch::start(encode(&store, now_ms), datacenter, token.as_deref()).await {
         // Only warn if the temporary server cannot start, because the swap itself does not need one.
-        Err(Failure::Message(why)) => {
+        Err(why) => {
             warnings.push(format!("{skipped}. {why}"));
             return Ok(());
         }
-        other => other?,
+        Ok(scratch) => scratch,
     };
 
     let mut comparison = Comparison {
