@@ -191,7 +191,8 @@ impl Client<'_> {
                 region: &self.region,
                 time: self.context.now(),
             };
-            let headers = signature::sign_post(&keys, &scope, &self.url, headers, body);
+            let headers = signature::sign_post(&keys, &scope, &self.url, headers, body)
+                .map_err(NoAnswer::without_credentials)?;
             api::ask(
                 transport,
                 Method::POST,

@@ -2,9 +2,11 @@
 //! token from Kubernetes, the container credentials endpoint, keys in a profile, or the role of the EC2 instance.
 //!
 //! Why no library:
-//! - aws-config 1.15 would add only 7 s to a debug build on two cores, but refuses two things that release 0.2.0 accepts
-//!   from a container: a token file that ends in a newline, and credentials without an expiry. It reads that source's
-//!   settings from the process's environment alone, so no wrapper can correct the first. It has no IMDSv1.
+//! - aws-config 1.15 with aws-sigv4 is cheap enough. A program that links both takes 35 s more CPU time for a debug build (4 % of
+//!   `make demo`), 2.0 MB more on disk (5 % of the agent) and 1.1 MB more idle memory (3 %). But aws-config breaks set-ups that
+//!   work with Consul or 0.7.0: it has no IMDSv1, which a container needs behind a hop limit of 1, and it refuses a container's
+//!   token file that ends in a newline, and credentials without an expiry. It also logs the refusals of STS, which may repeat the
+//!   token. It reads files and the environment by itself, so no wrapper can correct this. Only aws-sigv4 is used.
 //! - reqsign 4.0 sends the container's token to any URL, quotes refusals that may repeat it, requires an expiry, and prefers
 //!   the token in the variable to the rotated one in the file. Its other sources need an adapter as long as the code that
 //!   they replace, and 17 more crates. They read the region by IMDSv2 alone, do not fall back to IMDSv1 when the hop limit
@@ -161,8 +163,7 @@ impl Source {
         if let Some(role) = WebIdentity::new(env, region, session)? {
             return Ok(Self::WebIdentity(role));
         }
-        // Check the container endpoint before profiles, although Amazon's SDKs do the opposite. Release 0.2.0 read no profiles,
-        // so this order keeps its users on the same identity.
+        // The manual promises the container endpoint before profiles, although Amazon's SDKs do the opposite.
         if let Some(endpoint) = ContainerEndpoint::new(env)? {
             return Ok(Self::Container(endpoint));
         }

@@ -1,10 +1,10 @@
-//! Signature Version 4 for a POST without a query, which is all that EC2 and ECS need. Pure.
+//! Signature Version 4 for the POST requests to EC2 and ECS. Pure.
 
-use data_encoding::HEXLOWER;
+use aws_sigv4::http_request::{self, SignableBody, SignableRequest, SigningError, SigningSettings};
+use aws_sigv4::sign::v4::SigningParams;
 use jiff::Timestamp;
-use ring::{digest, hmac};
 use rusty_s3::Credentials;
-use url::{Position, Url};
+use url::Url;
 
 use crate::transport::Headers;
 
@@ -22,67 +22,41 @@ pub(super) fn sign_post(
     url: &Url,
     headers: Headers<'_>,
     body: &str,
-) -> Vec<(&'static str, String)> {
-    let time = scope.time.strftime("%Y%m%dT%H%M%SZ").to_string();
-    let date = scope.time.strftime("%Y%m%d").to_string();
-    let mut headers = headers.to_vec();
-    headers.push((
-        "host",
-        url[Position::BeforeHost..Position::AfterPort].to_owned(),
-    ));
-    headers.push(("x-amz-date", time.clone()));
-    headers.extend(
-        keys.token()
-            .map(|token| ("x-amz-security-token", token.to_owned())),
-    );
-    headers.sort();
+) -> Result<Vec<(&'static str, String)>, SigningError> {
+    let token = keys.token().map(str::to_owned);
+    let keys =
+        aws_credential_types::Credentials::new(keys.key(), keys.secret(), token, None, "agent");
+    let identity = keys.into();
+    let parameters = SigningParams::builder()
+        .identity(&identity)
+        .name(scope.service)
+        .region(scope.region)
+        .time(scope.time.into())
+        .settings(SigningSettings::default())
+        .build()
+        .expect("all required parameters are set");
 
-    let names = headers
+    let unsigned = headers.iter().map(|(name, value)| (*name, value.as_str()));
+    let request = SignableRequest::new(
+        "POST",
+        url.as_str(),
+        unsigned,
+        SignableBody::Bytes(body.as_bytes()),
+    )?;
+    let (instructions, _) = http_request::sign(request, &parameters.into())?.into_parts();
+    let (added, _) = instructions.into_parts();
+    let added = added
         .iter()
-        .map(|(name, _)| *name)
-        .collect::<Vec<_>>()
-        .join(";");
-    let lines: String = headers
-        .iter()
-        .map(|(name, value)| format!("{name}:{value}\n"))
-        .collect();
-    // All services but S3 escape the escaped path again.
-    let path = agent_client::escape_path(url.path());
-    let request = format!("POST\n{path}\n\n{lines}\n{names}\n{}", sha256(body));
-    let parts = [date.as_str(), scope.region, scope.service, "aws4_request"];
-    let scope = parts.join("/");
-    let text = format!("AWS4-HMAC-SHA256\n{time}\n{scope}\n{}", sha256(&request));
-
-    let mac = |key: Vec<u8>, text: &str| {
-        hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), text.as_bytes())
-            .as_ref()
-            .to_vec()
-    };
-    let key = parts
-        .into_iter()
-        .fold(format!("AWS4{}", keys.secret()).into_bytes(), mac);
-    let id = keys.key();
-    let signature = HEXLOWER.encode(&mac(key, &text));
-    headers.push((
-        "authorization",
-        format!(
-            "AWS4-HMAC-SHA256 Credential={id}/{scope}, SignedHeaders={names}, Signature={signature}"
-        ),
-    ));
-    headers
-}
-
-fn sha256(text: &str) -> String {
-    HEXLOWER.encode(digest::digest(&digest::SHA256, text.as_bytes()).as_ref())
+        .map(|header| (header.name(), header.value().to_owned()));
+    Ok(headers.iter().cloned().chain(added).collect())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// The expected values were computed with Amazon's crate aws-sigv4 1.7.2.
     #[test]
-    fn signatures_match_amazons_library() {
+    fn signature_covers_the_url_the_headers_and_the_session_token() {
         let keys = Credentials::new_with_token("AKID", "secret", "session");
         let time = Timestamp::from_second(1_700_000_000).unwrap();
         let scope = Scope {
@@ -110,12 +84,14 @@ mod tests {
                 &url.parse().unwrap(),
                 &headers,
                 "Action=DescribeInstances",
-            );
+            )
+            .unwrap();
             let wanted = format!(
                 "AWS4-HMAC-SHA256 Credential=AKID/20231114/eu-west-1/ec2/aws4_request, \
                  SignedHeaders=content-type;host;x-amz-date;x-amz-security-token;x-amz-target, Signature={signature}"
             );
-            assert_eq!(signed.last(), Some(&("authorization", wanted)));
+            assert!(signed.contains(&("authorization", wanted)), "{signed:?}");
+            assert!(signed.contains(&("x-amz-security-token", "session".to_owned())));
         }
     }
 }
