@@ -166,7 +166,7 @@ impl World {
             .collect()
     }
 
-    /// Removes the defaults that release 0.4.0 introduced from the servers' template.
+    /// Removes the defaults of new clusters from the servers' template.
     pub(crate) fn forget_defaults(&mut self) {
         let template = &mut self.edit("statefulsets", "demo-server")["spec"]["template"];
         template["metadata"]["annotations"] = json!({});

@@ -3,9 +3,8 @@
 use operator::controller::Worker;
 use serde_json::Value;
 
-use super::three;
 use crate::fake_kube::FakeKube;
-use crate::image_check::settled;
+use crate::support::cluster::{settled, three};
 
 async fn steady() -> (FakeKube, Worker) {
     let platform = settled(three()).await;

@@ -14,7 +14,7 @@ use operator::controller::backup::Worker;
 use serde_json::{Value, json};
 
 use crate::fake_kube::{FakeKube, PLACE};
-use crate::image_check::settled;
+use crate::support::cluster::settled;
 
 const NOON: &str = "2026-11-23T12:00:00Z";
 

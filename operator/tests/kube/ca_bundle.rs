@@ -3,8 +3,7 @@
 use serde_json::json;
 
 use crate::fake_kube::FakeKube;
-use crate::image_check::{rounds, settled};
-use crate::security::{annotate, rest};
+use crate::support::cluster::{annotate, rest, rounds, settled};
 
 const NAME: &str = "demo-ca-bundle";
 

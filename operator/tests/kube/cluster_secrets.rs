@@ -5,9 +5,9 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
 use crate::fake_kube::{FakeKube, PLACE};
-use crate::image_check::settled;
 use crate::perturbation::{run_until, with_a_fault_in_any_request};
-use crate::security::{cluster_secret, full, pods, rest, security, unprotected};
+use crate::security::{cluster_secret, full, security};
+use crate::support::cluster::{pods, rest, settled, unprotected};
 use operator::plan::Step;
 
 const SECRET: &str = "demo-security";

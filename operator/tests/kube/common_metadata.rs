@@ -3,32 +3,9 @@
 use serde_json::{Value, json};
 
 use crate::fake_kube::FakeKube;
-use crate::image_check::{rounds, settled};
 use crate::rollback::server_uids;
-use crate::security::rest;
-
-pub(crate) fn set_team(platform: &FakeKube, team: Option<&str>) {
-    let common = team.map_or(
-        json!({}),
-        |team| json!({"labels": {"team": team}, "annotations": {"team": team}}),
-    );
-    platform.world().change("commonMetadata", common);
-}
-
-#[track_caller]
-pub(crate) fn assert_team_of(platform: &FakeKube, plural: &str, name: &str, team: Option<&str>) {
-    let world = platform.world();
-    let object = world
-        .get(plural, name)
-        .unwrap_or_else(|| panic!("{plural}/{name} is missing"));
-    for field in ["labels", "annotations"] {
-        assert_eq!(
-            object["metadata"][field]["team"].as_str(),
-            team,
-            "{field} of {plural}/{name}"
-        );
-    }
-}
+use crate::support::cluster::{rest, rounds, settled};
+use crate::support::metadata::{assert_team_of, set_team};
 
 #[track_caller]
 fn assert_team(platform: &FakeKube, team: Option<&str>) {

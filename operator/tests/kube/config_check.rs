@@ -2,11 +2,9 @@
 
 use serde_json::{Value, json};
 
-use super::{ended, three};
 use crate::fake_kube::{BAD_LEVEL, FakeKube, NEW_KEY, OLD_IMAGE, TYPO};
-use crate::image_check::{rounds, settle, settled};
 use crate::perturbation::{run_until, with_a_fault_in_any_request};
-use crate::security::pods;
+use crate::support::cluster::{ended, pods, rounds, settle, settled, three};
 use operator::plan::Step;
 
 fn assert_all_could_restart(platform: &FakeKube) {

@@ -10,10 +10,9 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use operator::controller::consul_objects::{ObjectKind, Worker};
 use serde_json::{Value, json};
 
-use crate::common_metadata::{assert_team_of, set_team};
 use crate::fake_kube::{Cut, FakeKube, PLACE};
-use crate::image_check::settled;
-use crate::security::{rest, unprotected};
+use crate::support::cluster::{rest, settled, unprotected};
+use crate::support::metadata::{assert_team_of, set_team};
 
 const NOON: &str = "2026-11-23T12:00:00Z";
 

@@ -1,11 +1,9 @@
 //! The stall of a server with a damaged file names a remedy that needs no shell in the agent's image.
 
 use crate::deleted_claims::replace;
-use crate::ended;
 use crate::fake_kube::{FakeKube, World};
-use crate::image_check::{settle, settled};
-use crate::security::unprotected;
-use crate::timeline::Timeline;
+use crate::support::cluster::{ended, settle, settled, unprotected};
+use crate::support::timeline::Timeline;
 
 /// Damages the data of the first server, and returns the condition `Stalled`.
 async fn damage(platform: &FakeKube) -> String {

@@ -4,11 +4,10 @@ use k8s_openapi::jiff::SignedDuration;
 use operator::plan::{Stall, Step, Waiting};
 use serde_json::{Value, json};
 
-use super::{ended, three};
-use crate::deadlines::assert_stalls_at_deadline;
 use crate::fake_kube::FakeKube;
-use crate::image_check::settled;
 use crate::perturbation::{run_until, with_a_fault_in_any_request};
+use crate::support::cluster::{ended, settled, three};
+use crate::support::deadline::assert_stalls_at_deadline;
 
 const REPORT: &str = r#"{"phase": "done", "message": "everything was copied", "left_out": [],
     "kinds": {"keys": {"total": 5, "written": 4, "left_out": 1}}}"#;

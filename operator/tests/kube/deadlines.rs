@@ -2,62 +2,10 @@
 
 use serde_json::json;
 
-use crate::fake_kube::{FakeKube, Flaw, SPARE_POOL, World};
-use crate::image_check::{rounds, settle, settled};
-use crate::security::unprotected;
-use crate::timeline::Timeline;
-
-/// The default of `updatePolicy.progressDeadlineSeconds`.
-const DEADLINE_SECONDS: i64 = 600;
-
-fn is_stalled(world: &World) -> bool {
-    world.condition("Stalled").starts_with("True")
-}
-
-/// Checks that `kubectl get` shows the reason of a stall, and `kubectl describe` a long message only once.
-fn assert_summarized(status: &serde_json::Value, reason: &str) {
-    assert_eq!(status["reason"], reason);
-
-    let conditions = status["conditions"].as_array().unwrap();
-    let stalled = conditions.iter().find(|found| found["type"] == "Stalled");
-    let message = stalled.unwrap()["message"].to_string();
-    if message.len() > 150 {
-        let copies = status
-            .to_string()
-            .matches(message.trim_matches('"'))
-            .count();
-        assert_eq!(copies, 1, "{status:#}");
-    }
-}
-
-/// Checks that the cluster names this cause and waits, and that it is stalled with this reason after the deadline.
-pub(crate) async fn assert_stalls_at_deadline(platform: &FakeKube, reason: &str, cause: &str) {
-    let mut timeline = Timeline::new(platform);
-    let names_cause = |world: &World| world.condition("Reconciling").contains(cause);
-    timeline.until("the cause", 120, names_cause).await;
-    let waiting = platform.world().condition("Reconciling");
-    assert!(waiting.starts_with("True Waiting"), "{waiting}");
-    assert!(waiting.contains("if this lasts until 20"), "{waiting}");
-    assert_eq!(platform.world().cluster()["status"]["reason"], reason);
-
-    timeline.skip(400);
-    timeline.round().await;
-    assert!(!is_stalled(&platform.world()), "{}", timeline.story());
-    assert_eq!(platform.world().condition("Reconciling"), waiting);
-    assert!(!platform.world().events.contains(&"Stalled".to_owned()));
-
-    timeline.skip(usize::try_from(DEADLINE_SECONDS).unwrap() - 400);
-    timeline.round().await;
-    let stalled = platform.world().condition("Stalled");
-    assert!(stalled.starts_with(&format!("True {reason}")), "{stalled}");
-    assert!(stalled.contains(cause), "{stalled}");
-    assert_summarized(&platform.world().cluster()["status"], reason);
-    assert!(platform.world().events.contains(&"Stalled".to_owned()));
-
-    // A new operator does not start the deadline again.
-    rounds(platform, 1).await;
-    assert_eq!(platform.world().condition("Stalled"), stalled);
-}
+use crate::fake_kube::{FakeKube, Flaw, SPARE_POOL};
+use crate::support::cluster::{is_stalled, settle, settled, unprotected};
+use crate::support::deadline::{DEADLINE_SECONDS, assert_stalls_at_deadline};
+use crate::support::timeline::Timeline;
 
 #[tokio::test]
 async fn an_unschedulable_server_stalls_a_new_cluster_only_at_the_deadline() {

@@ -2,10 +2,18 @@
 
 use serde_json::{Value, json};
 
-use super::three;
 use crate::fake_kube::FakeKube;
-use crate::image_check::{settle, settled};
-use crate::security::pods;
+use crate::support::cluster::{pods, settle, settled, three};
+
+/// A steady cluster that was created without the defaults.
+async fn formed_before_the_defaults(spec: Value) -> FakeKube {
+    let platform = FakeKube::new(spec);
+    let operator = platform.operator();
+    assert!(platform.settle(&operator).await, "{}", platform.why());
+    platform.world().forget_defaults();
+    assert!(platform.settle(&operator).await, "{}", platform.why());
+    platform
+}
 
 const DEFAULTS: &str = "consulcluster.dev/defaults";
 
@@ -45,7 +53,7 @@ async fn a_new_cluster_has_the_defaults_unless_its_spec_says_otherwise() {
 
 #[tokio::test]
 async fn an_older_cluster_gets_a_warning_and_restarts_only_when_it_is_annotated() {
-    let platform = crate::formed_before_the_defaults(three()).await;
+    let platform = formed_before_the_defaults(three()).await;
     assert_eq!(defaults(&platform), json!([null, null, []]));
     let before = pods(&platform);
     platform.world().events.clear();

@@ -3,11 +3,9 @@
 use operator::cli::{ReplaceArgs, replace_server};
 use serde_json::{Value, json};
 
-use crate::ended;
 use crate::fake_kube::{FakeKube, PLACE, World};
-use crate::image_check::{settle, settled};
-use crate::security::{pods, unprotected};
-use crate::timeline::Timeline;
+use crate::support::cluster::{ended, pods, settle, settled, unprotected};
+use crate::support::timeline::Timeline;
 
 /// A steady cluster in which the claims of these servers have just been deleted.
 async fn with_deleted_claims(servers: usize, deleted: &[usize]) -> FakeKube {

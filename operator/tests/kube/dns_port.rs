@@ -5,8 +5,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use crate::fake_kube::FakeKube;
-use crate::image_check::{settle, settled};
-use crate::security::pods;
+use crate::support::cluster::{pods, settle, settled};
 
 const LOOPBACK: &str = r#"-hcl=addresses { dns = "{{ GetAllInterfaces | include \"flags\" \"loopback\" | join \"address\" \" \" }}" }"#;
 const WARNING: &str = "OpenDnsPort";

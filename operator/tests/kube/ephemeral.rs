@@ -2,12 +2,12 @@
 
 use serde_json::{Value, json};
 
-use crate::ended;
 use crate::fake_kube::{FakeKube, Resizing, World};
-use crate::image_check::settled;
-use crate::rollback::{resources, server_uids};
-use crate::security::{annotate, cluster_secret, security, unprotected};
-use crate::timeline::Timeline;
+use crate::rollback::server_uids;
+use crate::security::{cluster_secret, security};
+use crate::support::cluster::{annotate, ended, settled, unprotected};
+use crate::support::rollout::resources;
+use crate::support::timeline::Timeline;
 
 const REMEDY: &str = "delete the ConsulCluster and create it again";
 const SECURITY_REMEDY: &str = "delete the ConsulCluster and Secret demo-security";

@@ -3,10 +3,9 @@
 use operator::plan::{Stall, Step};
 use serde_json::{Value, json};
 
-use super::{ended, three};
 use crate::fake_kube::FakeKube;
-use crate::image_check::settled;
 use crate::perturbation::{run_until, with_a_fault_in_any_request};
+use crate::support::cluster::{ended, settled, three};
 
 const OWNER: &str = "consulcluster.dev/owner";
 

@@ -3,11 +3,9 @@
 use operator::plan::{Step, Waiting};
 use serde_json::{Value, json};
 
-use super::{ended, three};
 use crate::fake_kube::{BAD_LEVEL, FakeKube, World};
-use crate::image_check::settled;
 use crate::perturbation::{run_until, with_a_fault_in_any_request};
-use crate::security::unprotected;
+use crate::support::cluster::{ended, settled, three, unprotected};
 
 /// UIDs of the volume claims.
 fn volumes(world: &World) -> Vec<Value> {

@@ -1,101 +1,13 @@
 //! A new image is checked before the first server is updated to it.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
-
 use operator::plan::Step;
 use serde_json::{Value, json};
-use tokio::sync::OnceCell;
 
-use super::{ended, three};
-use crate::fake_kube::{FakeKube, World};
+use crate::fake_kube::World;
 use crate::perturbation::{run_until, with_a_fault_in_any_request};
-use crate::timeline::Timeline;
-
-/// Images of all servers and clients.
-fn images(platform: &FakeKube) -> Vec<String> {
-    let world = platform.world();
-    let is_agent = |pod: &&Value| {
-        let name = pod["metadata"]["name"].as_str().unwrap();
-        name.starts_with("demo-server-") || name.starts_with("demo-client-")
-    };
-    let image = |pod: &Value| {
-        pod["spec"]["containers"][0]["image"]
-            .as_str()
-            .unwrap()
-            .to_owned()
-    };
-    world.list("pods").filter(is_agent).map(image).collect()
-}
-
-fn all_have(platform: &FakeKube, image: &str) -> bool {
-    images(platform).iter().all(|found| found == image)
-}
-
-fn jobs(platform: &FakeKube) -> usize {
-    platform.world().list("jobs").count()
-}
-
-/// Number of requests that create a Job.
-fn checks(platform: &FakeKube) -> usize {
-    let world = platform.world();
-    let writes = world.writes.iter();
-    writes.filter(|write| *write == "POST jobs").count()
-}
-
-/// A steady cluster. Each spec is formed once per process, and every caller gets its own fork.
-pub(crate) async fn settled(spec: Value) -> FakeKube {
-    static FORMED: Mutex<BTreeMap<String, Arc<OnceCell<FakeKube>>>> = Mutex::new(BTreeMap::new());
-    let cell = Arc::clone(FORMED.lock().unwrap().entry(spec.to_string()).or_default());
-    let form = Box::pin(async move {
-        let platform = FakeKube::new(spec);
-        let operator = platform.operator();
-        assert!(platform.settle(&operator).await, "{}", platform.why());
-        platform
-    });
-    cell.get_or_init(|| form).await.fork()
-}
-
-/// Runs until the cluster is steady, and some rounds more.
-pub(crate) async fn settle(platform: &FakeKube) {
-    let operator = platform.operator();
-    assert!(platform.settle(&operator).await, "{}", platform.why());
-    for _ in 0..3 {
-        platform.round(&operator).await;
-    }
-}
-
-pub(crate) async fn rounds(platform: &FakeKube, count: usize) -> Option<Step> {
-    let operator = platform.operator();
-    let mut last = None;
-    for _ in 0..count {
-        last = platform.round(&operator).await;
-    }
-    last
-}
-
-#[tokio::test]
-async fn the_image_is_checked_for_each_role_before_any_agent_is_updated() {
-    let platform = settled(json!({"servers": 3, "clients": 1})).await;
-    platform.world().change("image", json!("agent:2"));
-    // The first turn creates the pod of the check, and the second one ends it.
-    assert_eq!(
-        rounds(&platform, 1).await,
-        Some(Step::CheckImage {
-            image: "agent:2".into()
-        })
-    );
-    assert!(all_have(&platform, "agent:1"));
-    settle(&platform).await;
-    ended(&platform, 3, "upgraded");
-    assert!(all_have(&platform, "agent:2"));
-    assert_eq!((checks(&platform), jobs(&platform)), (2, 0));
-    // Other changes need no check.
-    let metadata = json!({"labels": {"team": "a"}});
-    platform.world().change("podMetadata", metadata);
-    settle(&platform).await;
-    assert_eq!(checks(&platform), 2);
-}
+use crate::support::cluster::{ended, rounds, settle, settled, three};
+use crate::support::images::{all_have, checks, images, jobs};
+use crate::support::timeline::Timeline;
 
 #[tokio::test]
 async fn a_refused_image_reaches_no_server_and_blocks_no_other_change() {

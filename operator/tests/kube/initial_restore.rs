@@ -6,7 +6,7 @@ pub(crate) mod model;
 use serde_json::{Value, json};
 
 use crate::fake_kube::{CUTS, FakeKube, World};
-use crate::simulator::Runner;
+use crate::support::simulator::Runner;
 use model::{REUSED, RIGHT, Restores, WRONG, has_endpoints, names, recreate, source};
 
 /// Limit of rounds for each wait. It leaves time for the delay before another attempt.

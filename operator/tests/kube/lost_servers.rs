@@ -2,11 +2,9 @@
 
 use serde_json::{Value, json};
 
-use crate::ended;
 use crate::fake_kube::{CUTS, FakeKube, World};
-use crate::image_check::settled;
-use crate::security::unprotected;
-use crate::timeline::Timeline;
+use crate::support::cluster::{ended, settled, unprotected};
+use crate::support::timeline::Timeline;
 
 const LOST: &str = "demo-server-1";
 

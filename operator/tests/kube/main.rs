@@ -1,5 +1,7 @@
 //! Tests the operator against an in-memory Kubernetes: interrupted at every request, with pods and volumes deleted in every
 //! round, and with manual changes of the StatefulSet. The result must always be one cluster that matches its spec.
+//!
+//! A plain `cargo test` leaves this target out, because it takes minutes. Run it with `cargo test -p operator --test in_memory`.
 
 #![allow(clippy::unwrap_used)]
 
@@ -7,6 +9,8 @@
 mod fake;
 #[path = "../fake_kube/mod.rs"]
 mod fake_kube;
+#[path = "../support/mod.rs"]
+mod support;
 
 mod alarms;
 mod backup;
@@ -15,6 +19,7 @@ mod cluster_secrets;
 mod common_metadata;
 mod config_check;
 mod consul_objects;
+mod copy_checks;
 mod damaged_files;
 mod data_copy;
 mod deadlines;
@@ -44,108 +49,21 @@ mod safety_snapshot;
 mod scaling;
 mod security;
 mod services;
-mod shutdown;
 mod simulation;
-mod simulator;
 mod spec;
-mod timeline;
 mod unsupported_release;
 mod upgrade;
-mod watches;
 
 use std::cell::Cell;
 
 use fake_kube::{Cut, FakeKube, PLACE};
-use image_check::settled;
 use operator::plan::Step;
 use serde_json::{Value, json};
+use support::cluster::{ended, rounds, settled, three, unprotected};
+use support::deadline::assert_stalls_at_deadline;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
-fn ended(platform: &FakeKube, servers: usize, what: &str) {
-    let world = platform.world();
-    assert_eq!(world.agents.formed, 1, "{what}");
-    assert_eq!(world.agents.flagged(), 0, "{what}");
-    assert_eq!(world.agents.voters_anywhere(), servers, "{what}");
-    assert!(
-        world.get("configmaps", "demo-bootstrap-permit").is_none(),
-        "{what}: the permit is still there"
-    );
-    assert!(
-        world.condition("Ready").starts_with("True"),
-        "{what}: {}",
-        world.condition("Ready")
-    );
-    assert!(
-        world.condition("Bootstrapped").starts_with("True"),
-        "{what}"
-    );
-}
-
-fn three() -> Value {
-    json!({"servers": 3})
-}
-
-/// A steady cluster without the defaults of release 0.4.0.
-async fn formed_before_the_defaults(spec: Value) -> FakeKube {
-    let platform = FakeKube::new(spec);
-    let operator = platform.operator();
-    assert!(platform.settle(&operator).await, "{}", platform.why());
-    platform.world().forget_defaults();
-    assert!(platform.settle(&operator).await, "{}", platform.why());
-    platform
-}
-
-#[tokio::test]
-async fn clusters_of_every_size_form_by_the_manual_bootstrap_sequence() {
-    for servers in [1, 3, 5, 7] {
-        let platform = FakeKube::new(json!({"servers": servers}));
-        assert!(
-            platform.settle(&platform.operator()).await,
-            "{:?}",
-            platform.world().writes
-        );
-        ended(&platform, servers, "calm");
-        let world = platform.world();
-        let made: Vec<_> = world
-            .writes
-            .iter()
-            .filter(|write| *write == "POST statefulsets")
-            .collect();
-        assert_eq!(made.len(), 1, "-bootstrap must be used only once");
-    }
-}
-
-#[tokio::test]
-async fn events_report_the_bootstrap_steps_in_order() {
-    let platform = FakeKube::new(three());
-    assert!(platform.settle(&platform.operator()).await);
-    let events = platform.world().events.clone();
-    let mut order = events.iter();
-    for expected in [
-        "BootstrapReserved",
-        "StartFirstServer",
-        "FirstServerStarted",
-        "LeadershipAcquired",
-        "ClusterRecorded",
-        "StartServers",
-        "ServerStarted",
-        "Join",
-        "ServerJoined",
-        "PeerAdded",
-        "ReplicationVerified",
-        "RestartWithoutBootstrap",
-        "Bootstrapped",
-        "SetMinQuorum",
-        "Ready",
-    ] {
-        assert!(
-            order.any(|event| event == expected),
-            "{expected} is missing, or out of order: {events:?}"
-        );
-    }
-}
 
 /// Calls `test` with a copy of the cluster before every round of the bootstrap, and a few rounds after it.
 async fn before_every_round(servers: usize, test: impl AsyncFn(FakeKube, usize)) {
@@ -273,29 +191,6 @@ async fn deleting_pod_0_with_its_volume_never_forms_a_second_cluster() {
     );
 }
 
-/// The new resource has the same name and the old volumes, but another UID.
-#[tokio::test]
-async fn a_recreated_resource_adopts_its_volumes_without_a_bootstrap() {
-    let platform = settled(three()).await;
-    platform.world().delete_cluster();
-    platform.world().events.clear();
-    platform.world().make_cluster(three());
-    assert!(
-        platform.settle(&platform.operator()).await,
-        "{}",
-        platform.world().condition("Stalled")
-    );
-    ended(&platform, 3, "made again");
-    assert!(
-        !platform
-            .world()
-            .events
-            .iter()
-            .any(|event| event == "StartFirstServer"),
-        "a server was started with -bootstrap again"
-    );
-}
-
 /// A timeout is transient, for example during a restart of the API server, and needs no manual intervention.
 #[tokio::test]
 async fn a_request_that_times_out_does_not_stall_a_cluster() {
@@ -321,7 +216,7 @@ async fn a_bad_image_stops_at_one_server_and_recovers_when_it_is_fixed() {
     let operator = platform.operator();
     assert!(platform.settle(&operator).await);
     platform.world().change("image", json!("bad"));
-    image_check::rounds(&platform, 20).await;
+    rounds(&platform, 20).await;
     let text = platform.world().condition("Reconciling");
     assert!(
         text.starts_with("True Waiting") && text.contains("ErrImagePull: not found"),
@@ -348,27 +243,13 @@ async fn a_bad_image_stops_at_one_server_and_recovers_when_it_is_fixed() {
     );
 }
 
-#[tokio::test]
-async fn a_first_server_that_cannot_start_recovers_when_its_image_is_fixed() {
-    let platform = FakeKube::new(json!({"servers": 3, "image": "bad"}));
-    let operator = platform.operator();
-    deadlines::assert_stalls_at_deadline(&platform, "Stuck", "ErrImagePull").await;
-    platform.world().change("image", json!("agent:2"));
-    assert!(
-        platform.settle(&operator).await,
-        "{}",
-        platform.world().condition("Stalled")
-    );
-    ended(&platform, 3, "fixed");
-}
-
 /// OpenShift refuses pods that choose their user. The status names the field that changes it.
 #[tokio::test]
 async fn a_cluster_refused_by_openshift_forms_after_applying_the_suggested_fix() {
     let platform = FakeKube::new(three());
     platform.world().is_openshift = true;
     let operator = platform.operator();
-    deadlines::assert_stalls_at_deadline(&platform, "Stuck", "set spec.openshift: true").await;
+    assert_stalls_at_deadline(&platform, "Stuck", "set spec.openshift: true").await;
     platform.world().change("openshift", json!(true));
     assert!(
         platform.settle(&operator).await,
@@ -376,23 +257,6 @@ async fn a_cluster_refused_by_openshift_forms_after_applying_the_suggested_fix()
         platform.world().condition("Stalled")
     );
     ended(&platform, 3, "allowed");
-}
-
-#[tokio::test]
-async fn servers_scale_up_and_down_in_steps_of_two() {
-    let platform = FakeKube::new(three());
-    let operator = platform.operator();
-    assert!(platform.settle(&operator).await);
-    for servers in [5, 3, 1, 3] {
-        platform.world().change("servers", json!(servers));
-        assert!(
-            platform.settle(&operator).await,
-            "{servers}: {}",
-            platform.why()
-        );
-        ended(&platform, servers, &format!("scaled to {servers}"));
-        assert_eq!(platform.world().list("pods").count(), servers);
-    }
 }
 
 /// With two servers the budget allows no eviction, because the quorum needs both voters. The test scales up and down, and drains
@@ -477,21 +341,6 @@ async fn autopilot_min_quorum_follows_the_desired_server_count() {
 }
 
 #[tokio::test]
-async fn clients_are_started_after_the_bootstrap_and_scale_with_the_spec() {
-    let platform = FakeKube::new(json!({"servers": 1, "clients": 2}));
-    let operator = platform.operator();
-    assert!(platform.settle(&operator).await);
-    assert_eq!(platform.world().list("pods").count(), 3);
-    platform.world().change("clients", json!(1));
-    assert!(
-        platform.settle(&operator).await,
-        "{:?}",
-        platform.world().writes
-    );
-    assert_eq!(platform.world().list("pods").count(), 2);
-}
-
-#[tokio::test]
 async fn a_steady_cluster_causes_no_writes() {
     let platform = FakeKube::new(
         json!({"servers": 3, "clients": 1, "networkPolicy": true, "clientDaemonSet": true}),
@@ -516,7 +365,7 @@ async fn a_steady_cluster_causes_no_writes() {
 #[tokio::test]
 async fn a_steady_cluster_only_gets_a_quick_check_until_something_changes() {
     // Secrets are not watched, so their resource versions are read.
-    for (spec, secrets) in [(three(), 3), (security::unprotected(3), 0)] {
+    for (spec, secrets) in [(three(), 3), (unprotected(3), 0)] {
         agents_are_asked(spec, secrets).await;
     }
 }

@@ -2,11 +2,10 @@
 
 use serde_json::{Value, json};
 
-use crate::common_metadata::set_team;
 use crate::fake_kube::{FakeKube, MANY_CPUS, Node, TYPO, World};
-use crate::image_check::{rounds, settled};
-use crate::security::unprotected;
-use crate::timeline::Timeline;
+use crate::support::cluster::{rounds, settled, unprotected};
+use crate::support::metadata::set_team;
+use crate::support::timeline::Timeline;
 
 const SET: &str = "demo-client-agent";
 const OS: &str = "kubernetes.io/os";
@@ -316,7 +315,7 @@ async fn windows_node_gets_an_agent_only_if_the_spec_selects_it() {
 }
 
 #[tokio::test]
-async fn pod_templates_from_release_0_6_0_get_the_linux_node_selector_with_the_next_change() {
+async fn pod_templates_without_the_linux_node_selector_get_it_with_the_next_change() {
     let platform = with_nodes(1).await;
     let workloads = [("daemonsets", SET), ("statefulsets", "demo-server")];
     let templates = || {

@@ -13,9 +13,8 @@ mod script;
 
 use serde_json::json;
 
-use crate::image_check::settled;
-use crate::security::unprotected;
-use crate::simulator::{self, Runner, Simulator};
+use crate::support::cluster::{settled, unprotected};
+use crate::support::simulator::{self, Runner, Simulator};
 use days::Days;
 use outcome::Outcome;
 use script::{Action, Day, Script};

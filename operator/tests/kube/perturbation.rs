@@ -6,9 +6,9 @@ use std::fmt::Debug;
 use operator::plan::Step;
 use serde_json::{Value, json};
 
-use crate::ended;
 use crate::fake_kube::{CUTS, Cut, FakeKube, PLACE, Reconciled};
-use crate::simulator::{Random, number};
+use crate::support::cluster::ended;
+use crate::support::simulator::{Random, number};
 
 /// Maximum number of requests of a scenario in which `make soak` tries each fault.
 const REQUESTS_MAX: u64 = 64;

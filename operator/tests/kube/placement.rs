@@ -5,11 +5,9 @@ use std::time::Duration;
 use operator::cli::{SpreadArgs, spread_servers};
 use serde_json::{Value, json};
 
-use crate::ended;
 use crate::fake_kube::{Admission, Autoscaler, FakeKube, PLACE, World};
-use crate::image_check::{settle, settled};
-use crate::security::{pods, unprotected};
-use crate::timeline::Timeline;
+use crate::support::cluster::{ended, pods, settle, settled, unprotected};
+use crate::support::timeline::Timeline;
 
 const SERVERS: [&str; 3] = ["demo-server-0", "demo-server-1", "demo-server-2"];
 const KEEP_APART: &str = "consulcluster.dev/keep-apart";

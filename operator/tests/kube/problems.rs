@@ -3,9 +3,8 @@
 use operator::plan::Step;
 use serde_json::{Value, json};
 
-use super::{ended, security, three};
 use crate::fake_kube::{FakeKube, PLACE};
-use crate::image_check::settled;
+use crate::support::cluster::{ended, rest, settled, three, unprotected};
 
 /// Runs until the cluster is steady, and some rounds more.
 async fn settle(platform: &FakeKube) {
@@ -318,7 +317,7 @@ async fn objects_that_lost_their_owner_are_adopted() {
 /// An apply alone would leave the port from the creation of the Service.
 #[tokio::test]
 async fn a_port_that_is_no_longer_served_is_removed_from_the_services() {
-    let platform = settled(security::unprotected(3)).await;
+    let platform = settled(unprotected(3)).await;
     settle(&platform).await;
     let ports = |name: &str| {
         let [_, spec, _] = content(&platform, "services", name);
@@ -328,7 +327,7 @@ async fn a_port_that_is_no_longer_served_is_removed_from_the_services() {
     };
     assert_eq!(ports("demo"), [8500_u64]);
     platform.world().change("tls", json!({"mode": "Generated"}));
-    security::rest(&platform).await;
+    rest(&platform).await;
     assert_eq!(ports("demo"), [8501_u64]);
     assert_eq!(ports("demo-server"), [8501_u64, 8300, 8301, 8301]);
 }
@@ -336,7 +335,7 @@ async fn a_port_that_is_no_longer_served_is_removed_from_the_services() {
 #[tokio::test]
 async fn the_remedy_for_an_unbound_claim_recreates_it_with_the_new_storage_class() {
     let platform = settled(json!({"servers": 3, "storage": {"storageClassName": "typo"}})).await;
-    crate::security::rest(&platform).await;
+    rest(&platform).await;
     let pod = "demo-server-0";
     let claim = "data-demo-server-0";
     {
@@ -378,7 +377,7 @@ async fn the_remedy_for_an_unbound_claim_recreates_it_with_the_new_storage_class
 
 #[tokio::test]
 async fn the_status_stays_current_while_supporting_objects_cannot_be_read() {
-    let platform = settled(security::unprotected(3)).await;
+    let platform = settled(unprotected(3)).await;
     {
         let mut world = platform.world();
         world.unreadable = "networkpolicies";

@@ -2,10 +2,8 @@
 
 use serde_json::{Value, json};
 
-use super::{ended, three};
 use crate::fake_kube::{Cut, FakeKube};
-use crate::image_check::{rounds, settle, settled};
-use crate::security::unprotected;
+use crate::support::cluster::{ended, rounds, settle, settled, three, unprotected};
 
 fn is_ready(platform: &FakeKube) -> bool {
     platform.world().condition("Ready").starts_with("True")

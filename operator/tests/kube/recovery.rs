@@ -4,10 +4,9 @@ use operator::controller::Worker;
 use operator::plan::{Stall, Step};
 use serde_json::json;
 
-use super::{ended, three};
 use crate::fake_kube::FakeKube;
-use crate::image_check::settled;
 use crate::perturbation::{run_until, with_a_fault_in_any_request};
+use crate::support::cluster::{ended, settled, three};
 
 /// Sets the code that the condition shows.
 fn confirm(platform: &FakeKube) -> String {

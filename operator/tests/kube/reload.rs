@@ -5,11 +5,10 @@ use operator::plan::Step;
 use serde_json::{Value, json};
 
 use crate::fake_kube::{BAD_LEVEL, FakeKube};
-use crate::image_check::{rounds, settled};
 use crate::perturbation::{run_until, with_a_fault_in_any_request};
-use crate::rollback::is_rolled_back;
-use crate::security::{pods, unprotected};
-use crate::timeline::Timeline;
+use crate::support::cluster::{pods, rounds, settled, unprotected};
+use crate::support::rollout::is_rolled_back;
+use crate::support::timeline::Timeline;
 
 /// A steady cluster of three servers and two clients, and its operator.
 async fn steady(config: Value) -> (FakeKube, Worker) {

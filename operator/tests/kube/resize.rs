@@ -4,13 +4,11 @@ use operator::controller::Worker;
 use operator::plan::{Step, Waiting};
 use serde_json::{Value, json};
 
-use super::ended;
 use crate::fake_kube::{FakeKube, Resizing};
-use crate::image_check::settled;
 use crate::perturbation::{run_until, with_a_fault_in_any_request};
-use crate::rollback::is_rolled_out;
-use crate::security::{pods, unprotected};
-use crate::timeline::Timeline;
+use crate::support::cluster::{ended, pods, settled, unprotected};
+use crate::support::rollout::is_rolled_out;
+use crate::support::timeline::Timeline;
 
 /// Path of the annotation of a pod that is getting other resources.
 const RESIZING: &str = "/metadata/annotations/consulcluster.dev~1resizing";

@@ -3,8 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::fake_kube::{FakeKube, TYPO};
-use crate::image_check::{rounds, settled};
-use crate::security::rest;
+use crate::support::cluster::{rest, rounds, settled};
 
 /// A field of the client's pod and of the server's pod.
 fn of_pods(platform: &FakeKube, pointer: &str) -> Value {

@@ -1,25 +1,22 @@
 //! Trials of changes, and the automatic rollback of a failed change without a revert of the spec.
 
 use serde_json::{Value, json};
-use tokio::sync::OnceCell;
 
 use crate::fake_kube::{
     Admission, BANNED, FakeKube, Flaw, LAST_WORDS, MANY_CPUS, MISSING, NEXT_RELEASE, READ_ONLY,
     SERVER_KEY, SPARE_POOL, TYPO, World,
 };
-use crate::image_check::settled;
-use crate::security::{annotate, unprotected};
-use crate::timeline::Timeline;
+use crate::support::cluster::{annotate, has_event, is_stalled, settled, unprotected};
+use crate::support::rollout::{
+    assert_stalled_with, edited, is_rolled_back, is_rolled_out, is_whole, resources, servers,
+    updated,
+};
+use crate::support::timeline::Timeline;
 
 pub(crate) const RETRY: &str = "consulcluster.dev/retry";
 
 /// Part of the message of `Stalled` if the operator will retry by itself.
 pub(crate) const AUTOMATIC: &str = "is tried again automatically";
-
-/// Resources that differ only in their amounts, so that pods are resized in place.
-pub(crate) fn resources(cpu: &str, memory_mib: i64) -> Value {
-    json!({"requests": {"cpu": cpu, "memory": "1Mi"}, "limits": {"memory": format!("{memory_mib}Mi")}})
-}
 
 pub(crate) fn missing_secret() -> Value {
     json!([{"name": "A", "valueFrom": {"secretKeyRef": {"name": MISSING, "key": "a"}}}])
@@ -39,30 +36,6 @@ pub(crate) fn supply_all(world: &mut World) {
     }
 }
 
-/// Ordinals of the pods that have a bad change, or would have it after a restart or their deletion.
-pub(crate) fn affected(world: &World, set: &str) -> Vec<u64> {
-    let Some(object) = world.get("statefulsets", set) else {
-        return Vec::new();
-    };
-    let is_bad = |pod: &Value| !world.would_start(pod) || world.is_flawed(pod);
-    let is_affected = |ordinal: &u64| {
-        world
-            .get("pods", &format!("{set}-{ordinal}"))
-            .is_some_and(is_bad)
-            || is_bad(&world.next_pod(object, *ordinal))
-    };
-    (0..object["spec"]["replicas"].as_u64().unwrap())
-        .filter(is_affected)
-        .collect()
-}
-
-fn servers(world: &World) -> impl Iterator<Item = &Value> {
-    world.list("pods").filter(|pod| {
-        pod["metadata"]["labels"]["consulcluster.dev/role"] == "server"
-            && pod["metadata"]["deletionTimestamp"].is_null()
-    })
-}
-
 /// UIDs of the servers' pods that are not being deleted.
 pub(crate) fn server_uids(world: &World) -> Vec<Value> {
     servers(world)
@@ -74,66 +47,8 @@ pub(crate) fn has_quorum(world: &World) -> bool {
     world.agents.voters_anywhere() > 0
 }
 
-/// Whether all servers are ready voters, and no agent has a bad change.
-pub(crate) fn is_whole(world: &World) -> bool {
-    let wanted = world.agents.desired.servers;
-    world.agents.voters_anywhere() == wanted
-        && servers(world).filter(|pod| world.is_ready(pod)).count() == wanted
-        && affected(world, "demo-server").is_empty()
-        && affected(world, "demo-client").is_empty()
-}
-
-pub(crate) fn is_rolled_back(world: &World) -> bool {
-    world.condition("Stalled").starts_with("True RolledBack") && is_whole(world)
-}
-
-pub(crate) fn is_rolled_out(world: &World) -> bool {
-    let cluster = world.cluster();
-    cluster["status"]["observedGeneration"] == cluster["metadata"]["generation"]
-        && world
-            .condition("Reconciling")
-            .ends_with("the cluster matches the spec")
-        && is_whole(world)
-}
-
-fn is_stalled(world: &World) -> bool {
-    world.condition("Stalled").starts_with("True")
-}
-
 fn says(world: &World, part: &str) -> bool {
     world.condition("Stalled").contains(part) || world.condition("Reconciling").contains(part)
-}
-
-fn has_event(platform: &FakeKube, reason: &str) -> bool {
-    platform.world().events.iter().any(|event| event == reason)
-}
-
-#[track_caller]
-fn assert_stalled_with(platform: &FakeKube, parts: &[&str]) {
-    let stalled = platform.world().condition("Stalled");
-    assert!(
-        parts.iter().all(|part| stalled.contains(part)),
-        "{parts:?}: {stalled}"
-    );
-}
-
-/// Three servers that have run for long, just after an edit of these fields.
-pub(crate) async fn edited(fields: Value) -> (FakeKube, Timeline) {
-    static START: OnceCell<FakeKube> = OnceCell::const_new();
-    let form = async || {
-        let mut spec = unprotected(3);
-        spec["resources"] = resources("500m", 1024);
-        let platform = Box::pin(settled(spec)).await;
-        platform.world().skip(600);
-        platform
-    };
-    let platform = START.get_or_init(form).await.fork();
-    platform.world().events.clear();
-    for (field, value) in fields.as_object().unwrap() {
-        platform.world().change(field, value.clone());
-    }
-    let timeline = Timeline::new(&platform);
-    (platform, timeline)
 }
 
 #[tokio::test]
@@ -174,58 +89,6 @@ async fn a_check_is_skipped_where_no_job_can_run() {
 }
 
 #[tokio::test]
-async fn change_with_a_failing_container_is_rolled_back_after_one_server() {
-    let patient = json!({"minReadySeconds": 30});
-    let hasty = json!({"progressDeadlineSeconds": 40});
-    let wrong_image = json!([{"name": "shipper", "image": "bad"}]);
-    for (fields, parts) in [
-        (
-            json!({"sidecars": Flaw::Exits(5).sidecars()}),
-            ["shipper", LAST_WORDS],
-        ),
-        (
-            json!({"sidecars": Flaw::Exits(20).sidecars(), "updatePolicy": patient}),
-            ["shipper", LAST_WORDS],
-        ),
-        (
-            json!({"sidecars": wrong_image, "updatePolicy": hasty}),
-            ["shipper", "ErrImagePull"],
-        ),
-        (
-            json!({"env": Flaw::ExitsOnce(10).env()}),
-            ["agent", LAST_WORDS],
-        ),
-        (
-            json!({"env": Flaw::Flaps.env(), "updatePolicy": hasty}),
-            ["demo-server-2", "RolledBack"],
-        ),
-        (
-            json!({"config": Flaw::Exits(10).config()}),
-            ["agent", LAST_WORDS],
-        ),
-        (
-            json!({"resources": resources("500m", 10)}),
-            ["agent", "OOMKilled"],
-        ),
-    ] {
-        let (platform, mut timeline) = edited(fields.clone()).await;
-        let spec = platform.world().cluster()["spec"].clone();
-        timeline
-            .until(&format!("the rollback of {fields}"), 180, is_rolled_back)
-            .await;
-        timeline
-            .during("the rollback lasts", 30, is_rolled_back)
-            .await;
-
-        assert_eq!(timeline.turns.len(), 1, "{}", timeline.story());
-        assert_stalled_with(&platform, &parts);
-        assert_stalled_with(&platform, &["demo-server-"]);
-        assert!(has_event(&platform, "TrialFailed"), "{fields}");
-        assert_eq!(platform.world().cluster()["spec"], spec);
-    }
-}
-
-#[tokio::test]
 async fn sidecar_exit_causes_a_rollback_only_if_the_agent_was_already_serving() {
     let (_platform, mut timeline) =
         edited(json!({"sidecars": Flaw::ExitsOnce(1).sidecars()})).await;
@@ -246,12 +109,6 @@ pub(crate) async fn in_the_second_turn() -> (FakeKube, Timeline) {
         .until("the second turn", 120, |world| updated(world) == 2)
         .await;
     (platform, timeline)
-}
-
-pub(crate) fn updated(world: &World) -> usize {
-    servers(world)
-        .filter(|pod| pod["spec"]["containers"][0]["image"] == "agent:2")
-        .count()
 }
 
 #[tokio::test]
@@ -427,19 +284,6 @@ async fn server_that_starts_late_is_not_rolled_back_if_the_rollback_has_not_begu
     timeline.skip(10);
     timeline.until("the rollout", 90, is_rolled_out).await;
     assert_eq!(server_uids(&platform.world()), before);
-}
-
-#[tokio::test]
-async fn draining_an_updated_server_during_min_ready_seconds_causes_no_rollback() {
-    let policy = json!({"minReadySeconds": 120, "progressDeadlineSeconds": 30});
-    let (platform, mut timeline) =
-        edited(json!({"image": "agent:2", "updatePolicy": policy})).await;
-    timeline
-        .during("the trial", 60, |world| updated(world) < 2)
-        .await;
-    platform.world().terminate("demo-server-2", false);
-    timeline.until("the rollout", 900, is_rolled_out).await;
-    assert!(!has_event(&platform, "TrialFailed"), "{}", timeline.story());
 }
 
 #[tokio::test]

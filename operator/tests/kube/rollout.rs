@@ -5,55 +5,14 @@ use std::collections::BTreeSet;
 use http::StatusCode;
 use operator::cli::{ReplaceArgs, replace_server};
 use operator::plan::Step;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::fake_kube::{
-    Admission, BAD_LEVEL, FakeKube, MISSING, PLACE, READ_ONLY, SERVER_KEY, TYPO, World,
-};
-use crate::image_check::{rounds, settle, settled};
+use crate::fake_kube::{Admission, BAD_LEVEL, FakeKube, PLACE, READ_ONLY, SERVER_KEY, TYPO, World};
+use crate::node_agents;
 use crate::perturbation::run_until;
-use crate::rollback::is_rolled_back;
-use crate::security::{pods, unprotected};
-use crate::timeline::Timeline;
-use crate::{ended, node_agents};
-
-/// Edits with which no agent starts.
-fn bad_edits() -> [(&'static str, Value); 7] {
-    let from = json!({"secretKeyRef": {"name": MISSING, "key": "a"}});
-    [
-        ("config", json!({TYPO: "DEBUG"})),
-        ("config", json!({"log_level": BAD_LEVEL})),
-        ("config", json!({"log_file": READ_ONLY})),
-        ("extraArgs", json!([format!("-{TYPO}")])),
-        ("env", json!([{"name": "A", "valueFrom": from}])),
-        ("priorityClassName", json!(MISSING)),
-        ("image", json!("bad")),
-    ]
-}
-
-/// Ordinals of the pods that would not come back after a crash of their container, or after their deletion.
-fn endangered(world: &World, set: &str) -> Vec<u64> {
-    let Some(object) = world.get("statefulsets", set) else {
-        return Vec::new();
-    };
-    let is_safe = |ordinal: &u64| {
-        let pod = world.get("pods", &format!("{set}-{ordinal}"));
-        pod.is_none_or(|pod| world.would_start(pod))
-            && world.would_start(&world.next_pod(object, *ordinal))
-    };
-    (0..object["spec"]["replicas"].as_u64().unwrap())
-        .filter(|ordinal| !is_safe(ordinal))
-        .collect()
-}
-
-/// Removes a field from the spec.
-pub(crate) fn revert(world: &mut World, field: &str) {
-    world.change(field, Value::Null);
-    world.edit("consulclusters", PLACE.1)["spec"]
-        .as_object_mut()
-        .unwrap()
-        .remove(field);
-}
+use crate::support::cluster::{ended, has_event, revert, rounds, settle, settled, unprotected};
+use crate::support::rollout::{endangered, is_rolled_back};
+use crate::support::timeline::Timeline;
 
 /// Runs `replace --delete-volume` concurrently for the first servers. Returns how many commands succeeded.
 pub(crate) async fn replace_at_once(platform: &FakeKube, servers: usize) -> usize {
@@ -74,48 +33,6 @@ pub(crate) async fn replace_at_once(platform: &FakeKube, servers: usize) -> usiz
 fn skip_trial(world: &mut World) {
     let metadata = &mut world.edit("consulclusters", PLACE.1)["metadata"];
     metadata["annotations"]["consulcluster.dev/skip-trial"] = json!("true");
-}
-
-fn has_event(platform: &FakeKube, reason: &str) -> bool {
-    platform.world().events.iter().any(|event| event == reason)
-}
-
-#[tokio::test]
-async fn unchecked_bad_edit_is_rolled_back_after_at_most_one_server() {
-    let start = settled(unprotected(3)).await;
-    start.world().admission = Admission::FullQuota;
-    start
-        .world()
-        .change("updatePolicy", json!({"progressDeadlineSeconds": 20}));
-    for (field, mistake) in bad_edits() {
-        let platform = start.fork();
-        let what = format!("{field}: {mistake}");
-        if field == "priorityClassName" {
-            // Admission comes before the quota, so this check would have a result.
-            platform.world().admission = Admission::NoJobPods;
-        }
-        platform.world().change(field, mistake);
-        let is_undone = |world: &World| {
-            assert!(
-                matches!(endangered(world, "demo-server")[..], [] | [2]),
-                "{what}"
-            );
-            is_rolled_back(world)
-        };
-        Timeline::new(&platform).until(&what, 180, is_undone).await;
-        assert!(has_event(&platform, "CheckSkipped"), "{what}");
-
-        revert(&mut platform.world(), field);
-        settle(&platform).await;
-        ended(&platform, 3, &what);
-        assert_eq!(pods(&platform)[..2], pods(&start)[..2], "{what}");
-        let world = platform.world();
-        assert_eq!(
-            (world.list("configmaps").count(), world.list("jobs").count()),
-            (2, 0),
-            "{what}"
-        );
-    }
 }
 
 #[tokio::test]
@@ -206,7 +123,7 @@ async fn a_change_is_applied_to_servers_that_no_longer_start_with_the_last_good_
 }
 
 #[tokio::test]
-async fn an_operator_with_the_permissions_of_release_0_4_0_rolls_out_with_a_warning() {
+async fn an_operator_that_may_not_patch_the_stateful_set_status_rolls_out_with_a_warning() {
     let platform = settled(unprotected(1)).await;
     platform.world().forbidden = "statefulsets/status";
     platform.world().change("image", json!("agent:2"));

@@ -14,20 +14,18 @@ use serde_json::{Value, json};
 use tokio::sync::OnceCell;
 
 use crate::fake_kube::{Admission, CUTS, Cut, FakeKube, World};
-use crate::image_check::{rounds, settled};
-use crate::rollback::{
-    AUTOMATIC, RETRY, affected, has_quorum, is_whole, resources, server_uids, supply_all,
-};
-use crate::rollout::{replace_at_once, revert};
-use crate::security::{annotate, rest, unprotected};
-use crate::simulator::{self, Random, Runner, Simulator, Site};
-use crate::timeline::Timeline;
+use crate::rollback::{AUTOMATIC, RETRY, has_quorum, server_uids, supply_all};
+use crate::rollout::replace_at_once;
+use crate::support::cluster::{annotate, rest, revert, rounds, settled, unprotected};
+use crate::support::rollout::{affected, is_whole, resources};
+use crate::support::simulator::{self, Random, Runner, Simulator, Site};
+use crate::support::timeline::Timeline;
 use edits::{Edit, Effect, LATE_SECONDS};
 
 /// Seeds of an ordinary run.
 const SEEDS: u64 = 2;
 
-/// Seeds that release 0.5.0 fails: a missing PriorityClass, a lost node beside a waiting pod, and a sidecar that exits.
+/// Seeds that have found bugs. The first three have a missing PriorityClass, a lost node beside a waiting pod, and a sidecar that exits.
 /// Seed 29 has a flapping sidecar, and seeds 167, 310 and 663 a readiness gate. The others overlap a reload with another edit, a failed request or an absent operator.
 const FOUND: [u64; 24] = [
     20, 810, 5089, 29, 63, 85, 174, 196, 364, 436, 684, 881, 966, 997, 1056, 1060, 1185, 1626,

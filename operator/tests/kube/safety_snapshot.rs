@@ -3,9 +3,9 @@
 use operator::plan::{Stall, Step, Waiting};
 use serde_json::{Value, json};
 
-use crate::deadlines::assert_stalls_at_deadline;
 use crate::fake_kube::FakeKube;
-use crate::image_check::settled;
+use crate::support::cluster::settled;
+use crate::support::deadline::assert_stalls_at_deadline;
 
 const SNAPSHOTS: &str = "consulsnapshots";
 

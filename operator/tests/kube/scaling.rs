@@ -2,8 +2,7 @@
 
 use serde_json::json;
 
-use super::{ended, three};
-use crate::image_check::{settle, settled};
+use crate::support::cluster::{ended, settle, settled, three};
 
 #[tokio::test]
 async fn a_server_removed_by_a_scale_down_does_not_rejoin_as_a_voter() {
@@ -22,7 +21,6 @@ async fn a_server_removed_by_a_scale_down_does_not_rejoin_as_a_voter() {
     ended(&platform, 1, "scaled down");
 }
 
-/// Agents of release 0.3.0 can leave a cluster in this state.
 #[tokio::test]
 async fn a_removed_voter_that_the_quorum_needs_is_started_again() {
     let platform = settled(three()).await;

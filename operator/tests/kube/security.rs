@@ -3,26 +3,9 @@
 use operator::plan::Step;
 use serde_json::{Value, json};
 
-use crate::fake_kube::{FakeKube, PLACE, TYPO};
-use crate::image_check::settled;
+use crate::fake_kube::{FakeKube, TYPO};
 use crate::perturbation::{run_until, with_a_fault_in_any_request};
-
-/// A spec with all security features disabled.
-fn off() -> [(&'static str, Value); 3] {
-    [
-        ("gossip", json!({"enabled": false})),
-        ("tls", json!({"mode": "Disabled"})),
-        ("acl", json!({"enabled": false})),
-    ]
-}
-
-pub(crate) fn unprotected(servers: usize) -> Value {
-    let mut spec = json!({"servers": servers});
-    for (field, off) in off() {
-        spec[field] = off;
-    }
-    spec
-}
+use crate::support::cluster::{annotate, off, pods, rest, settled, unprotected};
 
 pub(crate) fn security(platform: &FakeKube) -> [String; 3] {
     let security = platform.world().cluster()["status"]["security"].clone();
@@ -33,40 +16,11 @@ pub(crate) fn full() -> [String; 3] {
     ["Full"; 3].map(str::to_owned)
 }
 
-/// Runs until no change is in progress.
-pub(crate) async fn rest(platform: &FakeKube) {
-    let operator = platform.operator();
-    for _ in 0..400 {
-        let step = platform.round(&operator).await;
-        if step == Some(Step::Steady) && platform.world().rests() {
-            assert!(platform.world().condition("Stalled").starts_with("False"));
-            return;
-        }
-    }
-    let message = platform.world().cluster()["status"]["security"].clone();
-    panic!("did not converge: {message}; {}", platform.why());
-}
-
-pub(crate) fn annotate(platform: &FakeKube, annotation: &str, value: &str) {
-    let mut world = platform.world();
-    let cluster = world.edit("consulclusters", PLACE.1);
-    cluster["metadata"]["annotations"][annotation] = json!(value);
-}
-
 fn turn_on(platform: &FakeKube) {
     let mut world = platform.world();
     world.change("gossip", json!({"enabled": true}));
     world.change("tls", json!({"mode": "Generated"}));
     world.change("acl", json!({"enabled": true}));
-}
-
-/// UIDs of all pods, which change with a restart.
-pub(crate) fn pods(platform: &FakeKube) -> Vec<String> {
-    let world = platform.world();
-    let uids = world
-        .list("pods")
-        .map(|pod| pod["metadata"]["uid"].to_string());
-    uids.collect()
 }
 
 /// Data of the cluster's Secret.

@@ -4,8 +4,7 @@ use operator::controller::Worker;
 use serde_json::{Value, json};
 
 use crate::fake_kube::{FakeKube, PLACE};
-use crate::image_check::settled;
-use crate::{ended, three};
+use crate::support::cluster::{ended, settled, three};
 
 /// Changes a field, and checks that the cluster converges and then causes no more writes.
 async fn change(platform: &FakeKube, operator: &Worker, field: &str, value: Value) {

@@ -6,7 +6,7 @@ use operator::plan::Step;
 use serde_json::json;
 
 use crate::fake_kube::{CUTS, Cut, FakeKube, Reconciled, STALE_TURNS_MAX, TYPO, World};
-use crate::simulator::{self, Random, Runner, Simulator, Site};
+use crate::support::simulator::{self, Random, Runner, Simulator, Site};
 use restores::Restoring;
 
 /// Seeds of an ordinary run.

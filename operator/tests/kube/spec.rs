@@ -4,8 +4,7 @@ use agent_client::tls::pem::has_dns_name;
 use serde_json::json;
 
 use crate::fake_kube::FakeKube;
-use crate::image_check::{rounds, settled};
-use crate::security::rest;
+use crate::support::cluster::{rest, rounds, settled};
 
 fn is_certified(platform: &FakeKube, name: &str) -> bool {
     has_dns_name(

@@ -3,9 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::fake_kube::{FakeKube, UNSUPPORTED_RELEASE, World};
-use crate::image_check::{rounds, settle, settled};
-use crate::security::pods;
-use crate::{ended, three};
+use crate::support::cluster::{ended, pods, rounds, settle, settled, three};
 
 /// The writes of a new operator in a few reconciles, without those of the status and of Events.
 async fn writes(platform: &FakeKube) -> Vec<String> {

@@ -3,11 +3,10 @@
 use serde_json::{Value, json};
 
 use crate::fake_kube::{Flaw, World};
-use crate::rollback::{
-    RETRY, edited, in_the_second_turn, is_rolled_back, is_rolled_out, server_uids, updated,
-};
-use crate::security::annotate;
-use crate::timeline::Timeline;
+use crate::rollback::{RETRY, in_the_second_turn, server_uids};
+use crate::support::cluster::annotate;
+use crate::support::rollout::{edited, is_rolled_back, is_rolled_out, updated};
+use crate::support::timeline::Timeline;
 
 const ROLLOUT: &str = "consulcluster.dev/rollout";
 

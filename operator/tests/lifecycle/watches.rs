@@ -13,12 +13,11 @@ use serde_json::json;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::common_metadata::{assert_team_of, set_team};
 use crate::fake_kube::watches::{Break, Watched};
 use crate::fake_kube::{FakeKube, PLACE};
-use crate::image_check::settled;
-use crate::security::unprotected;
-use crate::simulator::{Random, number};
+use crate::support::cluster::{rest, settled, unprotected};
+use crate::support::metadata::{assert_team_of, set_team};
+use crate::support::simulator::{Random, number};
 
 /// Seeds of an ordinary run. `SEEDS=2000` runs more, from `FIRST` on.
 const SEEDS: u64 = 3;
@@ -296,7 +295,7 @@ async fn the_objects_of_the_catalog_sync_have_the_common_metadata() {
         "catalogSync",
         json!({"toKubernetes": {"serviceType": "ClusterIP"}}),
     );
-    crate::security::rest(&platform).await;
+    rest(&platform).await;
     let policy = Policy {
         is_enabled: true,
         trusted_namespaces: ["prod".to_owned()].into(),
@@ -346,7 +345,7 @@ async fn finalizers_are_removed_before_the_operator_loses_its_namespace() {
             "spec": {"cluster": "demo", "kind": "service-defaults", "name": "web", "entry": {"Protocol": "http"}},
         });
         platform.world().store("consulconfigentries", "new", entry);
-        crate::security::rest(&platform).await;
+        rest(&platform).await;
         let policy = Policy {
             is_enabled: true,
             watched_namespace,

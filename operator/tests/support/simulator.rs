@@ -2,7 +2,7 @@
 //!
 //! `SEEDS=N` runs N seeds, from `FIRST` on. `SEED=N` runs one seed and prints its log.
 
-mod copies;
+pub(crate) mod copies;
 mod random;
 mod runner;
 mod site;
@@ -102,7 +102,7 @@ pub(crate) fn play<S: Simulator, T>(seed: u64, summary: impl FnOnce(&S) -> T) ->
         let why = why.or_else(|| panic.downcast_ref::<&str>().copied());
         // One call, so that the lines of other threads do not interleave. `tests/simulation/bugs/run` looks for the last line.
         println!(
-            "{}\nseed {seed} failed: {}\nseed {seed}; again: SEED={seed} cargo test -p operator --test kube {}\n",
+            "{}\nseed {seed} failed: {}\nseed {seed}; again: SEED={seed} cargo test -p operator --test in_memory {}\n",
             log().unwrap_or_default(),
             why.unwrap_or_default(),
             S::TEST

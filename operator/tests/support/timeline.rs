@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use operator::plan::Step;
 use serde_json::Value;
 
+use super::simulator::Runner;
 use crate::fake_kube::{FakeKube, Reconciled, World};
-use crate::simulator::Runner;
 
 /// The shortest trial of the first server.
 const TRIAL_SECONDS_MIN: i64 = 15;

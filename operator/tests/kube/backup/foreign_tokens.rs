@@ -5,8 +5,7 @@ use serde_json::json;
 
 use super::{End, Scene};
 use crate::fake_kube::{Cut, FakeKube};
-use crate::image_check::settled;
-use crate::security::rest;
+use crate::support::cluster::{rest, settled};
 
 const OWN_TOKENS: [&str; 2] = ["agent.token", "dns.token"];
 

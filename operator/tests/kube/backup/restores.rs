@@ -4,8 +4,7 @@ use serde_json::{Value, json};
 
 use super::{End, Scene, claim, condition, plain_snapshot};
 use crate::fake_kube::{Cut, PLACE};
-use crate::image_check::settled;
-use crate::security::{annotate, rest};
+use crate::support::cluster::{annotate, rest, settled};
 
 #[tokio::test]
 async fn agents_get_their_tokens_back_after_a_restore() {

@@ -12,7 +12,7 @@ use super::chart::Resource;
 use super::fields::admit;
 use super::script::{Action, DISTURBED_SECONDS_MAX, Day, Mishap};
 use crate::fake_kube::{Cut, FakeKube, Objects, Outage, PLACE, Reconciled};
-use crate::simulator::Runner;
+use crate::support::simulator::Runner;
 
 /// Maximum time without progress after the last disturbance. It allows for one automatic retry after two minutes.
 const STANDSTILL_SECONDS_MAX: i64 = 200;

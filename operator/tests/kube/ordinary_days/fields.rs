@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::fake_kube::{PLACE, merge};
-use crate::simulator::Random;
+use crate::support::simulator::Random;
 
 pub(super) const CLUSTER: &str = "ConsulCluster";
 

@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 use super::chart::{self, Dependency, Resource};
 use super::fields::{CLUSTER, Edit, is_valid_change};
 use crate::fake_kube::{Autoscaler, Outage};
-use crate::security::unprotected;
-use crate::simulator::{Random, Site};
+use crate::support::cluster::unprotected;
+use crate::support::simulator::{Random, Site};
 
 /// Every disturbance of a day ends by this second, and the next day begins with a steady cluster. So the delays of one pod cannot
 /// add up to the deadline of 600 s, after which `Stalled` would be correct.

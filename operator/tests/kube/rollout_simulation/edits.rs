@@ -6,7 +6,8 @@ use crate::fake_kube::{
     BAD_LEVEL, BANNED, Flaw, LAST_WORDS, MANY_CPUS, MISSING, READ_ONLY, SERVER_KEY, SPARE_POOL,
     TYPO,
 };
-use crate::rollback::{missing_secret, resources, spare_affinity};
+use crate::rollback::{missing_secret, spare_affinity};
+use crate::support::rollout::resources;
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Effect {

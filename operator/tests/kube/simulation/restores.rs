@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::Run;
 use crate::fake_kube::{CUTS, FakeKube, World};
 use crate::initial_restore::model::{REUSED, RIGHT, Restores, WRONG, names, recreate, source};
-use crate::simulator::Random;
+use crate::support::simulator::Random;
 
 pub(super) struct Restoring {
     /// A separate generator, so that the other faults of a seed stay the same.

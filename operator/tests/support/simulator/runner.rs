@@ -8,6 +8,7 @@ use operator::controller::Worker;
 
 use super::copies::{Before, Copies};
 use crate::fake_kube::{FakeKube, Reconciled};
+use crate::support::cluster::ended;
 
 /// Number of write requests at the end of a log.
 const LOGGED_WRITES: usize = 25;
@@ -100,7 +101,7 @@ impl Runner {
 
     /// Asserts that one cluster with this many servers is ready, and has every acknowledged write.
     pub(crate) fn check_end(&self, servers: usize) {
-        crate::ended(&self.platform, servers, "the end");
+        ended(&self.platform, servers, "the end");
 
         let world = self.platform.world();
         assert_eq!(world.cluster()["status"]["phase"], "Running");
