@@ -22,6 +22,7 @@ pub mod status;
 
 use std::fmt;
 
+use data_encoding::HEXLOWER;
 use operator_api::readiness::Readiness;
 pub use operator_api::watch::{Change, Key};
 
@@ -103,6 +104,5 @@ pub fn excerpt(text: &str) -> String {
 /// SHA-1 in hexadecimal. Used only to derive names, as in consul-k8s, and not for security.
 fn sha1_hex(text: &str) -> String {
     let digest = ring::digest::digest(&ring::digest::SHA1_FOR_LEGACY_USE_ONLY, text.as_bytes());
-    let bytes = digest.as_ref().iter();
-    bytes.map(|byte| format!("{byte:02x}")).collect()
+    HEXLOWER.encode(digest.as_ref())
 }

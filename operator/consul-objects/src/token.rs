@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use data_encoding::HEXLOWER;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::Timestamp;
@@ -188,10 +189,6 @@ fn record(declared: &Declared, accessor_id: &str, secret_id: &str) -> String {
         .unwrap_or_default();
     let input = format!("{} {ttl} {secret_id}", declared.resource);
     let digest = ring::digest::digest(&ring::digest::SHA256, input.as_bytes());
-    let hash: String = digest
-        .as_ref()
-        .iter()
-        .map(|byte| format!("{byte:02x}"))
-        .collect();
+    let hash = HEXLOWER.encode(digest.as_ref());
     format!("{accessor_id}:{hash}")
 }
