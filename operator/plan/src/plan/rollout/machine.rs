@@ -34,6 +34,7 @@
 
 #[cfg(test)]
 mod exploration;
+mod invariants;
 mod progress;
 mod roles;
 mod targets;
@@ -255,7 +256,7 @@ impl Rollout {
         if self.is_retry_due(facts) {
             // Stop here, because `facts.check` is still the result for the failed attempt.
             return Rollout {
-                retries: self.retries + 1,
+                retries: self.retries.saturating_add(1),
                 state: self.state.begin_again(),
                 ..self
             };
@@ -267,6 +268,7 @@ impl Rollout {
             if next == self.state {
                 return self;
             }
+            invariants::assert_transition(&self, &next, facts);
             self.state = next;
         }
     }

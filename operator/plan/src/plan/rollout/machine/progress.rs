@@ -51,7 +51,7 @@ impl Progress {
         progress
     }
 
-    /// Restores the progress that an earlier release of the operator has stored.
+    /// The progress between two turns, after these agents have passed.
     pub(in crate::plan::rollout) fn resume(
         passed: BTreeSet<String>,
         excused_crashes: BTreeMap<String, Timestamp>,
@@ -107,6 +107,10 @@ impl Progress {
                 }
                 Judgement::Failed(failure) => return Outcome::Failed(failure),
                 Judgement::Passed => {
+                    debug_assert!(
+                        facts.has_spec_template(member) && !facts.reports_other_settings(member),
+                        "rule 22: an agent passes its turn only with the whole change: {member:?}"
+                    );
                     self.passed.insert(member.name.clone());
                 }
                 Judgement::NotBegun => {}

@@ -68,6 +68,14 @@ impl Rollouts {
 
     /// Adds the rollout of a role, after it has been advanced with these facts.
     pub(in crate::plan::rollout) fn insert(&mut self, role: Role, record: Record, facts: Facts) {
+        debug_assert!(
+            role == Role::Servers || facts.check != Check::Passed || self.are_servers_updated(),
+            "rule 22: a change reaches {role:?} only after it works on all servers"
+        );
+        debug_assert!(
+            role != Role::Servers || self.roles.is_empty(),
+            "the servers are advanced first, because the other roles depend on their state"
+        );
         self.roles.insert(role, RoleRollout { record, facts });
     }
 

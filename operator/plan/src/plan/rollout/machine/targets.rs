@@ -53,7 +53,7 @@ impl Rollouts {
 
     /// The template that the role's workload should have, so that its agents can reach their targets.
     pub fn workload_target(&self, role: Role) -> Target {
-        match (role, self.get(role)) {
+        let target = match (role, self.get(role)) {
             (Role::NodeAgents, Some((rollout, facts))) => self.daemon_set_target(rollout, facts),
             (_, Some((rollout, facts))) => self.stateful_set_target(rollout, facts),
             // Without a rollout, the template changes as soon as the role may have the spec.
@@ -62,7 +62,14 @@ impl Rollouts {
                 Target::Change
             }
             (_, None) => Target::Current,
-        }
+        };
+
+        debug_assert!(
+            target != Target::Change
+                || (!self.holds_spec() && self.state(role).failure().is_none()),
+            "rule 19: the workload of {role:?} gets no template that is unchecked or has failed"
+        );
+        target
     }
 
     fn stateful_set_target(&self, rollout: &Rollout, facts: &Facts) -> Target {
@@ -118,13 +125,20 @@ impl Rollouts {
         let rollout = self.get(role);
         let has_own_files = rollout.is_some_and(|(_, facts)| facts.good.settings.is_some());
 
-        match self.target(role, agent) {
+        let target = match self.target(role, agent) {
             Target::Good if has_own_files => Target::Good,
             Target::Change if has_own_files && !self.holds_spec() => Target::Change,
             // Shared files only get new settings after the servers have tested them.
             Target::Change if self.agents_with_new_settings().is_none() => Target::Change,
             _ => Target::Current,
-        }
+        };
+
+        debug_assert!(
+            target != Target::Change
+                || (!self.holds_spec() && self.state(role).failure().is_none()),
+            "rule 22: {agent} loads no settings that are unchecked or have failed"
+        );
+        target
     }
 
     /// Whether this working agent must not be restarted for the spec yet: a server before the check has passed, or a client
