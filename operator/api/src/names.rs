@@ -44,7 +44,7 @@ pub const HIBERNATED: &str = "consulcluster.dev/hibernated-servers";
 /// Annotation beside [`HIBERNATED`]: configuration hash of the spec when the servers were started
 /// again.
 pub const WOKEN: &str = "consulcluster.dev/woken-revision";
-/// Annotation of a ConsulCluster and of its server pods, which marks that they use the defaults of release 0.4.0.
+/// Annotation of a ConsulCluster and of its server pods, which marks that they use the defaults of new clusters.
 pub const DEFAULTS: &str = "consulcluster.dev/defaults";
 /// Annotation of workloads and pods: whether the cluster had `spec.dns` at first. Revision labels cover only a later change.
 pub const DNS_BASELINE: &str = "consulcluster.dev/dns-baseline";

@@ -5,6 +5,7 @@
 
 mod attempt;
 mod debt;
+mod old_formats;
 mod status;
 
 use super::job::short;

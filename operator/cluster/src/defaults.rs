@@ -1,6 +1,6 @@
-//! The defaults of release 0.4.0, which a cluster gets when it is created. Pure.
+//! The defaults that a cluster gets when it is created. Pure.
 //!
-//! An operator upgrade must not restart pods, so an older cluster gets these defaults only when the user annotates it. An
+//! An operator upgrade must not restart pods, so a cluster that lacks them gets them only when the user annotates it. An
 //! annotation on the server pods records that they are in use. They are filled into the in-memory resource before any object is
 //! built from it.
 

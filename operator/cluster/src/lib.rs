@@ -29,6 +29,7 @@ mod report;
 mod defaults;
 mod node_agents;
 mod objects;
+mod old_formats;
 mod resize;
 mod rollout;
 mod trial;

@@ -29,7 +29,7 @@ use super::plan::Needs;
 use super::report::Recall;
 use super::rollout::stored_record;
 use super::snapshot::{Details, FederationAnswers, KubeObjects, SafetySnapshotLookup, Snapshot};
-use super::{Error, Shared, defaults, names, ownership, targets};
+use super::{Error, Shared, defaults, names, old_formats, ownership, targets};
 use operator_api::crd::{ConsulCluster, ExternalAccess};
 use operator_kube::ownership::Owner;
 use operator_kube::requests::{failed_creates, last_told, list_events, or_refusal, pod_refusal};
@@ -165,7 +165,7 @@ impl<'a> Reader<'a> {
         if has_servers || self.cluster.spec.hibernate {
             return Ok(None);
         }
-        let Some(id) = foreign_volumes::unowned_cluster(objects) else {
+        let Some(id) = old_formats::unowned_cluster(objects) else {
             return Ok(None);
         };
 

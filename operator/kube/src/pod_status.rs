@@ -331,7 +331,7 @@ fn wait_reason(status: &ContainerStatus) -> Option<String> {
 }
 
 /// Whether `kubectl rollout restart` was run after the pod was created, and within the last hour. Older requests are ignored,
-/// because release 0.2.0 ignored them and an operator upgrade must not restart servers.
+/// so that an operator upgrade restarts no server for a request that has been forgotten.
 pub fn is_restart_due(set: &StatefulSet, pod: &Pod, now: Timestamp) -> bool {
     let is_recent = |asked: &String| {
         asked

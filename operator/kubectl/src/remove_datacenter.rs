@@ -12,7 +12,7 @@ use super::access::AclApi;
 use super::federation_secret::datacenter_name;
 use super::read::KubeContext;
 use operator_plan::security::federation::{Record, policy_name};
-use operator_plan::security::{AGENT_TOKEN, DNS_TOKEN, OPERATOR_TOKEN, accessor_in};
+use operator_plan::security::{accessor_in, old_formats};
 
 /// Arguments of `remove-datacenter`.
 #[derive(Debug, ClapArgs)]
@@ -112,16 +112,7 @@ fn is_of(token: &Value, datacenter: &str) -> bool {
         .collect();
     policies == [policy_name(datacenter).as_str()]
         || token["AccessorID"] == accessor_in(datacenter, text(token, "SecretID"))
-        || legacy_owner(text(token, "Description")) == Some(datacenter)
-}
-
-/// The datacenter of a token that was created before release 0.5.0. Such tokens record it only in their description.
-fn legacy_owner(description: &str) -> Option<&str> {
-    let (purpose, datacenter) = description.rsplit_once(" in datacenter ")?;
-    let is_management = purpose
-        .rsplit_once(' ')
-        .is_some_and(|(start, _)| start == OPERATOR_TOKEN);
-    (is_management || [AGENT_TOKEN, DNS_TOKEN].contains(&purpose)).then_some(datacenter)
+        || old_formats::datacenter_in_description(text(token, "Description")) == Some(datacenter)
 }
 
 #[cfg(test)]

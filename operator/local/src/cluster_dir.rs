@@ -377,7 +377,7 @@ fn has_resource(name: &str) -> bool {
         })
 }
 
-/// Restricts the state and configuration files to their owner. Earlier releases left them world-readable.
+/// Restricts the state and configuration files to their owner, if others can access them.
 fn protect(dir: &Path) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
@@ -431,7 +431,7 @@ mod tests {
         let state = cluster_dir.path().join(STATE);
         assert_eq!([&parent, &dir].map(|path| mode(path)), [0o700; 2]);
         assert_eq!([&state, &config].map(|path| mode(path)), [0o600; 2]);
-        // Earlier releases created these files world-readable.
+        // Opening the directory repairs the permissions.
         for path in [&state, &config] {
             fs::set_permissions(path, Permissions::from_mode(0o644)).unwrap();
         }

@@ -17,6 +17,7 @@ pub mod federation;
 pub mod foreign_tokens;
 mod gossip_key;
 mod issue;
+pub mod old_formats;
 mod rebuild;
 mod stages;
 pub mod token_rotation;
@@ -41,8 +42,7 @@ use crate::agent_config::{configurations, field};
 use operator_api::crd::{ConsulCluster, Stage};
 use operator_api::names;
 
-// Prefixes of the descriptions of the operator's tokens. They must not change. Tokens created before release 0.5.0 have no
-// accessor ID from `accessor_in`, so they are recognised by their description.
+// Prefixes of the descriptions of the operator's tokens. They must not change, because stored tokens are recognised by them.
 /// Description of the agents' token.
 pub const AGENT_TOKEN: &str =
     "Agents of this cluster register themselves and their services' checks";

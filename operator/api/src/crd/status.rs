@@ -30,7 +30,7 @@ pub mod condition {
     /// No server reports that its history or state differs from the others'. The message lists all alarms, including those that
     /// do not make the condition `False`.
     pub const CONSISTENT: &str = "Consistent";
-    /// The state is well below its quota. Only for agents of 0.4.0 or later. `Ready` does not depend on it.
+    /// The state is well below its quota. `Ready` does not depend on it.
     pub const WITHIN_QUOTA: &str = "WithinQuota";
     /// No server keeps data on a volume claim that is being deleted. Absent until that first happens.
     pub const CLAIMS_INTACT: &str = "ClaimsIntact";

@@ -25,8 +25,8 @@ impl Worker {
         let found: ConsulRestore = self.get(namespace, name).await?.ok_or(Error::Gone)?;
         let records = self.restore_records(namespace, &found.spec.cluster).await?;
         let status = found.status.clone().unwrap_or_default();
-        // Record the restore in the annotations before its Job may start. This also adds restores that were completed under an
-        // earlier operator release.
+        // Record the restore in the annotations before its Job may start. This also adds a completed restore that the
+        // annotations lack.
         if status.job_uid.is_some() {
             self.record_restore(&found, &records).await?;
         }

@@ -6,8 +6,7 @@
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
-use super::recorded;
-use super::status::FAILED;
+use super::{old_formats, recorded};
 use operator_api::crd::{ConsulCluster, condition};
 use operator_api::k8s::annotation;
 
@@ -41,7 +40,7 @@ pub enum Debt {
     Settled(String),
     /// The cluster keeps its data without a restore, for this reason.
     Waived(&'static str),
-    /// The restore was stalled under release 0.7.0, which let applications in. They may depend on the cluster by now.
+    /// The restore was stalled, and applications were let in. They may depend on the cluster by now. Only in an old status.
     Abandoned,
 }
 
@@ -67,9 +66,6 @@ impl Debt {
 
         let has_condition = status
             .is_some_and(|status| condition::is_true(&status.conditions, condition::RESTORE_OWED));
-        let is_stalled = status
-            .and_then(|status| status.condition(condition::STALLED))
-            .is_some_and(|stalled| stalled.status == "True" && stalled.reason == FAILED);
         let mut marks = holders.iter().filter_map(|holder| mark(holder));
         match marks.find(|mark| *mark != OWED) {
             Some(result) if is_marked => Debt::Settling(result.to_owned()),
@@ -79,14 +75,7 @@ impl Debt {
             _ if !is_formed => Debt::Undecided {
                 may_have_data: !holders.is_empty(),
             },
-            // Release 0.7.0 has neither record, and takes the removal of the field as the end of the restore.
-            None if bootstraps && restored.is_some() && has_source => {
-                if is_stalled {
-                    Debt::Abandoned
-                } else {
-                    Debt::Owed
-                }
-            }
+            None if let Some(debt) = old_formats::unrecorded_debt(cluster) => debt,
             _ if !has_source => Debt::Waived("skipped: spec.restoreFrom was removed"),
             _ => Debt::Waived(SKIPPED),
         }

@@ -4,7 +4,7 @@
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::ResourceExt as _;
 
-use crate::snapshot::{KubeObjects, Snapshot};
+use crate::snapshot::Snapshot;
 use crate::{names, ownership, pod_status};
 use operator_plan::observe::ForeignVolumes;
 use operator_plan::plan::{Desired, Slot};
@@ -52,20 +52,6 @@ pub(crate) fn observe(snapshot: &Snapshot) -> Option<ForeignVolumes> {
         servers,
         refused,
     })
-}
-
-/// The cluster ID on claims that name no owner, as release 0.2.0 left them.
-pub(crate) fn unowned_cluster(objects: &KubeObjects) -> Option<&str> {
-    let claims = &objects.claims;
-    if claims
-        .iter()
-        .any(|claim| note(claim, names::OWNER).is_some())
-    {
-        return None;
-    }
-    claims
-        .iter()
-        .find_map(|claim| note(claim, names::CLUSTER_ID))
 }
 
 fn note<'a>(claim: &'a PersistentVolumeClaim, key: &str) -> Option<&'a str> {

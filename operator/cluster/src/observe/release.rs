@@ -36,7 +36,7 @@ pub(super) fn unsupported_object(snapshot: &Snapshot) -> Option<String> {
     let status = snapshot.stored_status.as_ref();
     let is_unsupported = match status.and_then(|status| status.version.as_deref()) {
         Some(version) => release::is_unsupported(version),
-        // Operators before 0.8.0 keep no version during a hibernation, but every revision of 0.7.0 has the OS selector.
+        // A hibernated cluster may have no version in its status. Every revision of a supported release has the OS selector.
         None => {
             objects.hibernation().is_some() && !servers.template().is_some_and(pods::selects_os)
         }

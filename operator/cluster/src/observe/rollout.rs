@@ -10,11 +10,9 @@ use crate::objects::{self, PodRole, replica_count};
 use crate::rollout::{skips_trial, stored_record};
 use crate::snapshot::Snapshot;
 use crate::trial::{Fallback, former_template};
-use crate::{node_agents, pod_status};
-use operator_plan::live_settings::{self, Settings};
+use crate::{node_agents, old_formats, pod_status};
 use operator_plan::observe::ImageCheckState;
 use operator_plan::plan::Mode;
-use operator_plan::plan::rollout::machine::Change;
 use operator_plan::plan::rollout::{Revision, Role, Workload};
 
 /// The workloads, by role, whose agents are updated by a rollout with a trial.
@@ -47,25 +45,11 @@ pub(super) fn workloads(
             continue;
         };
         if let Some(record) = &mut workload.record {
-            adopt_change(snapshot, wanted.role, &mut record.rollout.change);
+            old_formats::adopt_change(snapshot, wanted.role, &mut record.rollout.change);
         }
         workloads.insert(role, workload);
     }
     workloads
-}
-
-/// Gives the current settings hash to a change that release 0.7.0 stored for the same spec. Its hash omits the roles' own
-/// settings, so it would count as an edit, and a failed change would be tried again.
-fn adopt_change(snapshot: &Snapshot, role: PodRole, change: &mut Change) {
-    let cluster = &snapshot.cluster;
-    let settings = live_settings::hash(cluster);
-    if change.settings != settings
-        && change.settings == Settings::of(cluster).live_hash()
-        && let Ok(image) = snapshot.image(false)
-        && change.template == objects::label_of_0_7_0(cluster, &image, role)
-    {
-        change.settings = settings;
-    }
 }
 
 /// The rollout planner's view of a StatefulSet. `None` if it has no pods to protect.

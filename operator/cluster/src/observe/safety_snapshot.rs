@@ -42,7 +42,7 @@ pub(crate) fn change(snapshot: &Snapshot, image: &str) -> Change {
     let Snapshot {
         cluster, objects, ..
     } = snapshot;
-    // Off by default for older clusters: a broken snapshot destination must not start to block their changes.
+    // Off for a cluster without the defaults: a broken snapshot destination must not start to block their changes.
     let is_new = defaults::are_noted(&cluster.metadata);
     if !cluster
         .spec

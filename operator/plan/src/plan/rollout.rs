@@ -11,6 +11,7 @@ pub mod check;
 mod facts;
 pub mod health;
 pub mod machine;
+mod old_formats;
 mod outdated;
 mod record;
 pub(super) mod report;

@@ -89,7 +89,7 @@ pub struct NextCertificates {
 /// Secret IDs of the ACL tokens.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Tokens {
-    /// The operator's own token and the state of token rotations. None in a Secret from before release 0.5.0.
+    /// The operator's own token and the state of token rotations. None until `old_formats` has added it to an old Secret.
     pub rotation: Option<token_rotation::State>,
     /// Management token of the administrators.
     pub management: String,

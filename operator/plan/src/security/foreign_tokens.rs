@@ -11,6 +11,7 @@ use serde_json::Value;
 use super::token_rotation::{MANAGEMENT_POLICY, TokenOp};
 use super::{
     AGENT_POLICY, AGENT_TOKEN, ClusterSecrets, DNS_POLICY, DNS_TOKEN, OPERATOR_TOKEN, federation,
+    old_formats,
 };
 use operator_api::crd::ConsulCluster;
 
@@ -33,7 +34,7 @@ pub struct AclListing {
 
 /// What an operator uses a token for. Foreign tokens are deleted in this order, so that the rest is still identified after a crash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Purpose {
+pub(super) enum Purpose {
     /// The agents' token.
     Agent,
     /// The token for DNS.
@@ -52,11 +53,11 @@ enum Purpose {
 
 /// A token that has the description and the policy of an operator's token.
 #[derive(Clone)]
-struct Candidate<'a> {
-    accessor: &'a str,
+pub(super) struct Candidate<'a> {
+    pub accessor: &'a str,
     secret: &'a str,
     description: &'a str,
-    purpose: Purpose,
+    pub purpose: Purpose,
     /// The datacenter that the token was created for. The primary's tokens may name none.
     datacenter: Option<&'a str>,
     /// Creation time, and the index that orders tokens of the same time.
@@ -86,7 +87,7 @@ pub fn removals(
     };
 
     // Mark the management tokens first, because the tokens that identify them are about to be deleted.
-    let identified = management_tokens(&of_primary, is_foreign);
+    let identified = old_formats::management_tokens(&of_primary, is_foreign);
     let mut changes = Vec::new();
     let mut deletions = Vec::new();
     for token in tokens.iter().filter(|token| is_foreign(token)) {
@@ -166,35 +167,8 @@ fn candidates<'a>(
     (tokens, of_primary)
 }
 
-/// The accessor IDs of the management tokens that belong to foreign operator tokens. `tokens` is sorted by age.
-///
-/// Up to release 0.7.0, an operator's initial management token kept the description that Consul's has too. But an operator creates
-/// its own token right after its management token, so each identifies its predecessor. Releases before 0.5.0 had no operator
-/// token, and created the agents' token next.
-fn management_tokens<'a>(
-    tokens: &[Candidate<'a>],
-    is_foreign: impl Fn(&Candidate<'_>) -> bool,
-) -> BTreeSet<&'a str> {
-    let has_operator = tokens
-        .iter()
-        .any(|token| token.purpose == Purpose::Operator && is_foreign(token));
-    let successor = if has_operator {
-        Purpose::Operator
-    } else {
-        Purpose::Agent
-    };
-
-    let mut newest_first = tokens.iter().rev();
-    let mut found = BTreeSet::new();
-    while newest_first.any(|token| token.purpose == successor && is_foreign(token)) {
-        let predecessor = newest_first.find(|token| token.purpose.is_management());
-        found.extend(predecessor.map(|token| token.accessor));
-    }
-    found
-}
-
 impl Purpose {
-    fn is_management(self) -> bool {
+    pub(super) fn is_management(self) -> bool {
         matches!(self, Self::Operator | Self::Marked | Self::Initial)
     }
 }

@@ -8,7 +8,7 @@ use operator_api::agent::Random;
 use serde::{Deserialize, Serialize};
 
 use super::decide::{Action, Evidence, rotation_request};
-use super::{ClusterSecrets, OPERATOR_TOKEN, UserSecrets, accessor_in};
+use super::{ClusterSecrets, OPERATOR_TOKEN, UserSecrets, accessor_in, old_formats};
 use operator_api::crd::{ConsulCluster, Stage};
 
 /// Key under which the [`State`] is stored, both in the cluster's Secret and in the Secret that servers mount.
@@ -223,11 +223,10 @@ pub(super) fn next(
 
     let mut updated = secrets.clone();
     let Some(mut state) = updated.tokens.rotation.take() else {
-        updated.tokens.rotation =
-            Some(State::new(&updated.tokens.management, user_secrets, random));
-        return Some(Action::save(
+        return Some(old_formats::add_operator_token(
             updated,
-            "creating a separate ACL token for the operator",
+            user_secrets,
+            random,
         ));
     };
     if let Some(op) = state.repairs(known).into_iter().next() {

@@ -1,18 +1,18 @@
 //! The state of a role's rollout that a driver persists across operator restarts.
 
-use std::collections::BTreeMap;
 use std::mem::discriminant;
 
 use agent_types::formats::{Formats, first_unknown};
 use k8s_openapi::jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::machine::{Change, Facts, Progress, Rollout};
-use super::{Failure, Obstacle, Revision, Role, State, Verdict, Workload, facts};
-use crate::observe::{Crash, Running};
+use super::machine::{Facts, Rollout};
+use super::old_formats::Stored;
+use super::{Role, State, Workload, facts};
+use crate::observe::Running;
 use crate::plan::ClusterState;
 
-/// The stored form of a rollout. It also reads the form of release 0.6.0.
+/// The stored form of a rollout.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "Stored")]
 pub struct Record {
@@ -28,7 +28,7 @@ pub struct Record {
 #[serde(default, rename_all = "camelCase")]
 pub(super) struct Baseline {
     /// Version of the agents, and the data formats that were in use.
-    release: Option<(String, Formats)>,
+    pub release: Option<(String, Formats)>,
     /// Whether an updated agent has reported a data format that the previous version may be unable to read.
     pub has_newer_data: bool,
     /// Whether all agents served in pods that were not ready, for example because of a sidecar.
@@ -88,107 +88,5 @@ impl Baseline {
                 None => {}
             }
         }
-    }
-}
-
-#[derive(Deserialize)]
-#[serde(untagged)]
-enum Stored {
-    Current {
-        rollout: Rollout,
-        since: Timestamp,
-        baseline: Baseline,
-    },
-    Trial(Trial),
-}
-
-/// A rollout of release 0.6.0, without the fields that are no longer used.
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Trial {
-    target: Revision,
-    since: Timestamp,
-    failure: Option<TrialFailure>,
-    /// `"passed"`, or an object for an open turn.
-    turns: BTreeMap<String, serde_json::Value>,
-    earlier_crashes: BTreeMap<String, Timestamp>,
-    release: Option<(String, Formats)>,
-    has_newer_data: bool,
-    request: String,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct TrialFailure {
-    agent: String,
-    cause: String,
-    crash: Option<Crash>,
-    is_irreversible: bool,
-}
-
-impl From<Stored> for Record {
-    fn from(stored: Stored) -> Record {
-        match stored {
-            Stored::Current {
-                rollout,
-                since,
-                baseline,
-            } => Record {
-                rollout,
-                since,
-                baseline,
-            },
-            Stored::Trial(trial) => Record {
-                since: trial.since,
-                rollout: Rollout {
-                    state: trial.state(),
-                    retries: 0,
-                    change: Change {
-                        template: trial.target.template,
-                        settings: trial.target.settings.unwrap_or_default(),
-                        retry_token: trial.request,
-                    },
-                },
-                baseline: Baseline {
-                    release: trial.release,
-                    has_newer_data: trial.has_newer_data,
-                    were_pods_unready: false,
-                },
-            },
-        }
-    }
-}
-
-impl Trial {
-    fn state(&self) -> State {
-        if let Some(failed) = &self.failure {
-            // No automatic retry follows, because an upgrade of the operator must not restart an agent.
-            let failure = Failure {
-                agent: failed.agent.clone(),
-                cause: failed.cause.clone(),
-                crash: failed.crash.clone(),
-                was_late: false,
-                verdict: Verdict::Broken,
-                at: self.since,
-                retry_at: None,
-            };
-            return if failed.is_irreversible {
-                State::Stuck {
-                    failure,
-                    obstacle: Obstacle::Irreversible,
-                }
-            } else {
-                State::RollingBack { failure }
-            };
-        }
-
-        // In release 0.6.0, clients had a trial without turns while they waited for the servers.
-        if self.turns.is_empty() {
-            return State::Checking { interrupted: None };
-        }
-
-        let passed = self.turns.iter().filter(|(_, turn)| *turn == "passed");
-        let passed = passed.map(|(agent, _)| agent.clone()).collect();
-        State::Updating(Progress::resume(passed, self.earlier_crashes.clone()))
     }
 }

@@ -143,7 +143,7 @@ fn management_token_is_identified_in_every_history_of_the_source() {
     let recreated = ("recreated", INITIAL, MANAGEMENT_POLICY);
     let second = ("second", OPERATOR, MANAGEMENT_POLICY);
     for source in [
-        // A release before 0.5.0, and its upgrade.
+        // Without an operator token, and with one that was added later.
         &[management, agent, dns][..],
         &[management, agent, dns, operator],
         // During and after a rotation.
