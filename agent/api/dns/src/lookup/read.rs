@@ -14,7 +14,7 @@ use agent_types::Secret;
 
 /// The identity whose ACL permissions apply to a read.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(in crate::dns) enum Reader {
+pub(crate) enum Reader {
     /// The DNS token.
     Dns,
     /// The agent itself.
@@ -25,7 +25,7 @@ pub(in crate::dns) enum Reader {
 
 impl Lookup {
     /// Whether the result of an earlier read with the DNS token is still up to date.
-    pub(in crate::dns) fn is_current(&self, basis: &Basis) -> bool {
+    pub(crate) fn is_current(&self, basis: &Basis) -> bool {
         let options = if self.settings.allow_stale {
             ReadOptions {
                 max_stale: Some(self.settings.max_stale),
