@@ -3,8 +3,6 @@
 mod ca;
 mod envoy;
 mod expose;
-pub(super) mod host_port;
-mod proxy_config;
 mod proxy_status;
 mod redirect_traffic;
 mod registration;

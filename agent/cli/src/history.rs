@@ -17,7 +17,7 @@ use super::status::Format;
 use super::{CommandResult, Failure, Io, Line, escape, flags};
 use agent_client::Client;
 use agent_client::api::{self, Request};
-use difference::Difference;
+use agent_recipes::difference::Difference;
 
 /// The key or prefix that a command operates on.
 #[derive(Args)]

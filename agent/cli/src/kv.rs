@@ -1,13 +1,9 @@
 //! `agent kv`: the key/value store.
 
 use clap::Subcommand;
-use hyper::StatusCode;
-use serde::de::DeserializeOwned;
 
 use super::help::Example as _;
 use super::{CommandResult, Failure, Io, Line, history};
-use agent_client::api::Request;
-use agent_client::{Client, Error};
 
 mod delete;
 mod export;
@@ -84,24 +80,4 @@ pub(super) fn require_key(keys: &[String]) -> Result<(), Failure> {
         return Err(Failure::Usage(text.into()));
     }
     Ok(())
-}
-
-/// Sends a read of the KV store, and returns the rows with the index for the next blocking query. A 404 means no rows.
-pub(super) async fn read_with_index<T: DeserializeOwned>(
-    client: &Client,
-    request: &Request<Vec<T>>,
-) -> Result<(Vec<T>, u64), Error> {
-    let response = client.response_to(request).await?;
-    let index = response.index().unwrap_or(0);
-    if response.status == StatusCode::NOT_FOUND {
-        return Ok((Vec::new(), index));
-    }
-
-    let rows = request
-        .parse(&response.success()?.body)
-        .map_err(|source| Error::Decode {
-            url: request.path.clone(),
-            source,
-        })?;
-    Ok((rows, index))
 }

@@ -18,7 +18,6 @@ mod acl;
 pub mod agent;
 mod api;
 mod catalog;
-mod child_process;
 mod clone;
 mod command;
 mod completion;

@@ -7,7 +7,6 @@ use clap::Args;
 use tokio::sync::Notify;
 
 use super::api::ApiFlags;
-use super::child_process::StopSignals;
 use super::help::CONNECTION;
 use super::{CommandResult, Failure, Io, flags};
 use agent_client::Client;
@@ -15,6 +14,7 @@ use agent_env::{OsRandom, Random};
 use agent_migrate::{
     CatalogScope, Kind, Migration, Options, Phase, ReadOnly, Side, Tallies, Target, failed_count,
 };
+use agent_recipes::child_process::StopSignals;
 use screen::Screen;
 
 mod screen;

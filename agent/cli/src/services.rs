@@ -4,11 +4,11 @@ use clap::{Args, Subcommand};
 use serde_json::{Map, Value, json};
 
 use super::api::{ApiFlags, IgnoredServerFlags};
-use super::connect::host_port;
 use super::help::Example as _;
 use super::ignored::{self, Rule};
 use super::{CommandResult, Failure, Io, Line};
 use agent_client::api;
+use agent_envoy::host_port;
 
 mod export;
 mod files;

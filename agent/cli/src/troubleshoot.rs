@@ -1,8 +1,5 @@
 //! `agent troubleshoot`: traces the path of a request through an Envoy, and reports where it fails.
 
-mod envoy;
-mod path;
-
 use std::net::IpAddr;
 
 use clap::{Args, Subcommand};
@@ -14,9 +11,9 @@ use super::ignored::{self, Rule};
 use super::table::{self, row};
 use super::{CommandResult, Failure, Io, Line, escape};
 use agent_client::{Client, api};
+use agent_envoy::admin::{Envoy, ReadError};
+use agent_envoy::troubleshoot::{self, Decision, Outcome, Upstream};
 use agent_types::spiffe::ServiceId;
-use envoy::Envoy;
-use path::{Decision, Outcome, Upstream};
 
 /// Exit code if a check fails.
 const BROKEN: u8 = 2;
@@ -100,11 +97,11 @@ async fn upstreams(flags: UpstreamsFlags, line: &Line<'_>, io: &mut Io<'_>) -> C
             transparent.extend(chains.map(|chain| {
                 row([
                     &chain.ranges.join(", "),
-                    &path::destinations(&envoy, [chain]),
+                    &troubleshoot::destinations(&envoy, [chain]),
                 ])
             }));
         } else if listener.is_outbound {
-            let destinations = path::destinations(&envoy, &listener.chains);
+            let destinations = troubleshoot::destinations(&envoy, &listener.chains);
             explicit.push(row([&listener.id, &listener.address, &destinations]));
         }
     }
@@ -136,11 +133,11 @@ async fn proxy(flags: ProxyFlags, io: &mut Io<'_>) -> CommandResult {
     let upstream = flags.upstream(io)?;
     let client = flags.api.client(io)?;
     let envoy = Envoy::read(&flags.admin.endpoint(io)).await?;
-    let (mut checks, destinations) = path::follow(&envoy, &upstream, Timestamp::now());
+    let (mut checks, destinations) = troubleshoot::follow(&envoy, &upstream, Timestamp::now());
     if let Some(source) = &envoy.identity {
         for destination in &destinations {
             let decision = decide(&client, &flags.server, source, destination).await;
-            checks.push(path::intention(source, destination, decision));
+            checks.push(troubleshoot::intention(source, destination, decision));
         }
     }
 
@@ -232,4 +229,10 @@ async fn decide(
             Some(_) => Decision::ByRequest,
         },
     )
+}
+
+impl From<ReadError> for Failure {
+    fn from(error: ReadError) -> Self {
+        Self::Message(error.to_string())
+    }
 }

@@ -6,12 +6,12 @@ use clap::Args;
 use serde_json::Value;
 
 use super::api::{ApiFlags, ServerFlags};
-use super::child_process::{self, RunningCommand, StopSignals};
 use super::ignored::{self, Rule};
 use super::{CommandResult, Failure, Io, Line, flags};
 use agent_client::{Client, KvChanges, KvPosition};
 use agent_config::watch::{RETRY, RETRY_MAX, Seen, TIME_MAX, Target, Watched, state_warning};
 use agent_env::{Backoff, OsRandom};
+use agent_recipes::child_process::{self, RunningCommand, StopSignals};
 
 const HANDLER_FAILED: &str = "Error executing handler";
 

@@ -1,6 +1,5 @@
 //! `agent login` and `agent logout`: ACL tokens from auth methods.
 
-mod renewal;
 mod sidecar;
 
 use clap::Args;

@@ -1,9 +1,7 @@
 //! `agent connect envoy`: generates the bootstrap configuration of a proxy, and prints it or starts Envoy with it.
 
-mod bootstrap;
 mod flags;
 mod gateway;
-mod process;
 mod xds_address;
 
 use std::net::SocketAddr;
@@ -13,14 +11,14 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use hyper::StatusCode;
 use serde_json::Value;
 
-use super::host_port;
-use super::proxy_config::ProxyConfig;
 use super::registration::{self, source_service};
 use crate::flags::on;
 use crate::{CommandResult, Failure, Io, Line};
 use agent_client::tls::files;
 use agent_client::{Client, api};
-use bootstrap::{Certificates, Prometheus, PrometheusTls, Settings};
+use agent_envoy::bootstrap::{self, Certificates, Prometheus, PrometheusTls, Settings};
+use agent_envoy::proxy_config::ProxyConfig;
+use agent_envoy::{host_port, process};
 pub(super) use flags::Flags;
 
 /// Number of characters in a line of PEM. Source: RFC 7468.
@@ -118,7 +116,7 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
     xds_address::warn_if_unreachable(&settings.xds.address, io).await;
     flags.log(io, &format!("starting {}", flags.binary()));
     io.out.flush()?;
-    Err(process::exec(flags.binary(), &flags.envoy_args, &bootstrap))
+    Err(process::exec(flags.binary(), &flags.envoy_args, &bootstrap).into())
 }
 
 /// Returns a message if the directory of the access log file is missing. This matters because Envoy exits if it cannot open a log
@@ -215,4 +213,10 @@ fn read_ca(file: Option<&str>, directory: Option<&str>) -> Result<Option<String>
         }
     }
     Ok(Some(text))
+}
+
+impl From<process::Error> for Failure {
+    fn from(error: process::Error) -> Self {
+        Self::Message(error.to_string())
+    }
 }

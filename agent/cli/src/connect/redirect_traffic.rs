@@ -1,8 +1,5 @@
 //! `agent connect redirect-traffic`: sends the TCP traffic of a network namespace through a transparent proxy.
 
-mod iptables;
-mod rules;
-
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::Path;
@@ -11,13 +8,14 @@ use clap::Args;
 use ipnet::IpNet;
 use serde_json::Value;
 
-use super::proxy_config::ProxyConfig;
 use super::registration;
 use crate::api::ApiFlags;
 use crate::{CommandResult, Failure, Io, flags};
 use agent_client::api::service::Registration;
 use agent_client::{Client, api};
-use rules::{Ports, Redirection, User};
+use agent_envoy::iptables;
+use agent_envoy::proxy_config::{InvalidKey, ProxyConfig};
+use agent_envoy::redirection::{Ports, Redirection, User, parse_network};
 
 /// The port of a transparent proxy's outbound listener, unless it is configured. Source: Consul.
 const OUTBOUND_PORT: u16 = 15001;
@@ -56,7 +54,7 @@ pub(crate) struct Flags {
     #[arg(long)]
     exclude_outbound_port: Vec<Ports>,
     /// IP address or network to which traffic is not redirected; can be repeated
-    #[arg(long, value_parser = rules::parse_network)]
+    #[arg(long, value_parser = parse_network)]
     exclude_outbound_cidr: Vec<IpNet>,
     /// Further user whose traffic is not redirected; can be repeated
     #[arg(long)]
@@ -198,4 +196,10 @@ fn port_in(value: &Value) -> Option<u16> {
     u16::try_from(value.as_u64()?)
         .ok()
         .filter(|port| *port != 0)
+}
+
+impl From<InvalidKey> for Failure {
+    fn from(error: InvalidKey) -> Self {
+        Self::Message(error.to_string())
+    }
 }

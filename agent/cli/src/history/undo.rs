@@ -6,13 +6,14 @@ use clap::Args;
 use jiff::Timestamp;
 use serde::Deserialize;
 
-use super::difference::{self, Difference};
+use super::difference;
 use super::{Selection, Target};
 use crate::api::ApiFlags;
 use crate::help::CONNECTION;
 use crate::omissions::Omissions;
 use crate::{CommandResult, Failure, Io, escape, flags};
 use agent_client::{Client, api};
+use agent_recipes::difference::Difference;
 
 /// Timeout of a request. It is long because an undo of many keys is a single request.
 const TIME_MAX: Duration = Duration::from_secs(60);

@@ -12,6 +12,7 @@ use crate::omissions::Omissions;
 use crate::{CommandResult, Failure, Io, Line, escape};
 use agent_client::api;
 use agent_env::text_file;
+use agent_recipes::kv::exact;
 use agent_types::go_base64;
 
 /// Imports keys from the JSON that `kv export` prints, or the response of /v1/kv/?recurse.
@@ -118,7 +119,7 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
         }
         // An export lists keys as they are stored, so the agent decides only about a leading slash that tells no keys apart.
         if has_twin || !key.starts_with('/') {
-            request = slashes::exact(request, key);
+            request = exact(request, key);
         }
         writes.push((key, request));
     }

@@ -5,21 +5,12 @@ use std::collections::hash_map::Entry;
 
 use crate::Failure;
 use agent_client::Client;
-use agent_client::api::{Param, Request};
-use agent_types::key::{has_extra_slashes, top_folder};
+use agent_client::api::Param;
+use agent_types::key::top_folder;
 
 /// Removes a leading slash.
 pub(super) fn strip_slash(key: &str) -> &str {
     key.strip_prefix('/').unwrap_or(key)
-}
-
-/// Makes a request take the name of a stored key as it is.
-pub(crate) fn exact<T>(request: Request<T>, key: &str) -> Request<T> {
-    if has_extra_slashes(key) {
-        request.flag("exact")
-    } else {
-        request
-    }
 }
 
 /// The name to send for an argument that is a key, or with `is_prefix` a prefix.

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use crate::history::difference::{self, Difference, Version};
+use crate::history::difference;
 use crate::omissions::Omissions;
 use crate::{CommandResult, Failure, Io};
 use agent_client::{Client, api};
 use agent_env::bounded_file::snapshot_bytes_max;
+use agent_recipes::difference::{Difference, Version};
+use agent_recipes::kv::exact;
 use agent_state::{KvEntry, Store};
 
 /// Shows the difference, and writes it if `is_confirmed` or the user agrees.
@@ -82,7 +84,7 @@ async fn compare(
     prefix: &str,
 ) -> Result<(Vec<Difference>, Omissions), Failure> {
     let failed = "Error reading the current keys";
-    let request = crate::kv::slashes::exact(api::kv::list(prefix), prefix)
+    let request = exact(api::kv::list(prefix), prefix)
         .consistent()
         .returning::<Vec<KvEntry>>();
     let mut omissions = Omissions::default();

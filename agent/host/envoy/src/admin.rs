@@ -6,76 +6,91 @@ use std::net::SocketAddr;
 use jiff::Timestamp;
 use serde_json::Value;
 
-use crate::Failure;
 use agent_client::{Address, Client};
 use agent_types::spiffe::{self, Id, ServiceId};
 
 /// The configuration and the state of an Envoy.
 #[derive(Default)]
-pub(super) struct Envoy {
+pub struct Envoy {
     /// Whether Envoy has an xDS stream to its agent.
-    pub(super) is_connected: bool,
+    pub(crate) is_connected: bool,
     /// Whether Envoy has ever rejected a listener. The config dump alone cannot tell, because it shows a rejected listener only
     /// until the next update.
-    pub(super) has_rejected_listener: bool,
-    pub(super) listeners: Vec<Listener>,
+    pub(crate) has_rejected_listener: bool,
+    /// The listeners that came from the agent.
+    pub listeners: Vec<Listener>,
     /// The clusters that each route configuration routes to.
-    pub(super) routes: BTreeMap<String, Vec<String>>,
-    pub(super) clusters: BTreeMap<String, Cluster>,
-    /// The service identity in Envoy's certificate, and the expiry time of that certificate.
-    pub(super) identity: Option<ServiceId>,
-    pub(super) certificate_expires_at: Option<Timestamp>,
+    pub(crate) routes: BTreeMap<String, Vec<String>>,
+    pub(crate) clusters: BTreeMap<String, Cluster>,
+    /// The service identity in Envoy's certificate.
+    pub identity: Option<ServiceId>,
+    pub(crate) certificate_expires_at: Option<Timestamp>,
 }
 
+/// A listener.
 #[derive(Default)]
-pub(super) struct Listener {
+pub struct Listener {
     /// The listener's name without the address suffix.
-    pub(super) id: String,
-    pub(super) address: String,
-    pub(super) is_outbound: bool,
+    pub id: String,
+    /// `HOST:PORT`, or the path of a socket.
+    pub address: String,
+    /// Whether the local application connects to the listener.
+    pub is_outbound: bool,
     /// Whether the listener accepts connections.
-    pub(super) is_active: bool,
+    pub(crate) is_active: bool,
     /// The reason why Envoy rejected the latest version of the listener.
-    pub(super) error: Option<String>,
-    pub(super) chains: Vec<Chain>,
+    pub(crate) error: Option<String>,
+    /// The filter chains.
+    pub chains: Vec<Chain>,
 }
 
 /// A filter chain.
-pub(super) struct Chain {
+pub struct Chain {
     /// The addresses that the chain matches. A range has a prefix length, and a single address has none.
-    pub(super) ranges: Vec<String>,
-    pub(super) next: Next,
+    pub ranges: Vec<String>,
+    pub(crate) next: Next,
 }
 
 /// The destination of a filter chain.
-pub(super) enum Next {
+pub(crate) enum Next {
     /// The name of a route configuration.
     Routes(String),
     Clusters(Vec<String>),
 }
 
 #[derive(Default)]
-pub(super) struct Cluster {
+pub(crate) struct Cluster {
     /// The member clusters of a failover cluster, in failover order.
-    pub(super) members: Vec<String>,
+    pub(crate) members: Vec<String>,
     /// The service identity that the cluster's endpoints must present.
-    pub(super) destination: Option<ServiceId>,
+    pub(crate) destination: Option<ServiceId>,
     /// Whether the cluster connects to the address that was dialed, and so has no endpoints.
-    pub(super) is_passthrough: bool,
-    pub(super) endpoints: usize,
-    pub(super) healthy: usize,
+    pub(crate) is_passthrough: bool,
+    pub(crate) endpoints: usize,
+    pub(crate) healthy: usize,
     /// Number of endpoints that Envoy has temporarily ejected, because requests to them have failed.
-    pub(super) ejected: usize,
-    pub(super) failed_connections: u64,
+    pub(crate) ejected: usize,
+    pub(crate) failed_connections: u64,
+}
+
+/// Envoy's admin interface cannot be read.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "Error querying Envoy's admin interface at {endpoint}: {source}\nSet -envoy-admin-endpoint to the -admin-bind of 'agent connect envoy'."
+)]
+pub struct ReadError {
+    endpoint: String,
+    source: Box<agent_client::Error>,
 }
 
 impl Listener {
-    pub(super) fn is_transparent(&self) -> bool {
+    /// Whether this is the outbound listener of a transparent proxy.
+    pub fn is_transparent(&self) -> bool {
         self.id == "outbound_listener"
     }
 
     /// Whether both listeners may receive connections to the same address.
-    pub(super) fn overlaps(&self, other: &Self) -> bool {
+    pub(crate) fn overlaps(&self, other: &Self) -> bool {
         let (Ok(own), Ok(other)) = (
             self.address.parse::<SocketAddr>(),
             other.address.parse::<SocketAddr>(),
@@ -181,7 +196,7 @@ impl Cluster {
 impl Envoy {
     /// Whether Envoy is a gateway: it has listeners, but lacks the inbound listener and the local application cluster of a
     /// sidecar.
-    pub(super) fn is_gateway(&self) -> bool {
+    pub fn is_gateway(&self) -> bool {
         let is_public = |listener: &Listener| listener.id == "public_listener";
         !self.listeners.is_empty()
             && !self.listeners.iter().any(is_public)
@@ -189,17 +204,16 @@ impl Envoy {
     }
 
     /// Reads the admin interface at `HOST:PORT`.
-    pub(super) async fn read(endpoint: &str) -> Result<Self, Failure> {
-        let failed = |error: agent_client::Error| {
-            Failure::Message(format!(
-                "Error querying Envoy's admin interface at {endpoint}: {error}\nSet -envoy-admin-endpoint to the -admin-bind of 'agent connect envoy'."
-            ))
+    pub async fn read(endpoint: &str) -> Result<Self, ReadError> {
+        let failed = |source: agent_client::Error| ReadError {
+            endpoint: endpoint.to_owned(),
+            source: Box::new(source),
         };
         let client = Client::new(endpoint).map_err(failed)?;
         let get = async |path: &str| client.get_json::<Value>(path).await.map_err(failed);
         let stat = async |name: &str| {
             let found = get(&format!("/stats?format=json&filter={name}")).await?;
-            Ok::<_, Failure>(found["stats"][0]["value"].as_u64().unwrap_or(0))
+            Ok::<_, ReadError>(found["stats"][0]["value"].as_u64().unwrap_or(0))
         };
         let dump = get("/config_dump").await?;
         let hosts = get("/clusters?format=json").await?;

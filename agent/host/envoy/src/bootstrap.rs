@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 
 use serde_json::{Value, json};
 
-use crate::connect::proxy_config::{InvalidKey, ProxyConfig};
+use crate::proxy_config::{InvalidKey, ProxyConfig};
 
 /// Name of the static Envoy cluster that points to the xDS server. Source: Consul.
 const AGENT_CLUSTER: &str = "local_agent";
@@ -18,39 +18,49 @@ const AGENT_CLUSTER: &str = "local_agent";
 const REGEX_PROGRAM_SIZE_MAX: u32 = 1 << 20;
 
 /// The inputs of the bootstrap other than `Proxy.Config`.
-pub(super) struct Settings {
-    pub(super) proxy_id: String,
+pub struct Settings {
+    /// The service ID of the proxy.
+    pub proxy_id: String,
     /// The service that a sidecar proxies, or the name of a gateway.
-    pub(super) service: String,
-    pub(super) datacenter: String,
+    pub service: String,
+    /// The proxy's datacenter.
+    pub datacenter: String,
     /// The proxy's node, if it is not the agent's.
-    pub(super) node_name: Option<String>,
+    pub node_name: Option<String>,
     /// The ACL token; may be empty.
-    pub(super) token: String,
-    pub(super) xds: XdsServer,
-    pub(super) admin: SocketAddr,
-    pub(super) admin_access_log_path: Option<String>,
+    pub token: String,
+    /// The server from which Envoy gets its configuration.
+    pub xds: XdsServer,
+    /// The address of Envoy's admin interface.
+    pub admin: SocketAddr,
+    /// The file for the access log of the admin interface.
+    pub admin_access_log_path: Option<String>,
     /// `AccessLogs` of the proxy, or null.
-    pub(super) access_logs: Value,
+    pub access_logs: Value,
     /// The address on which `/ready` is served.
-    pub(super) ready: Option<SocketAddr>,
-    pub(super) prometheus: Prometheus,
-    pub(super) has_deprecated_tags: bool,
+    pub ready: Option<SocketAddr>,
+    /// Settings of the Prometheus listener.
+    pub prometheus: Prometheus,
+    /// Whether metrics also get Consul's deprecated tags.
+    pub has_deprecated_tags: bool,
 }
 
 /// The agent's gRPC port.
-pub(super) struct XdsServer {
-    pub(super) address: EnvoyAddress,
+pub struct XdsServer {
+    /// The address that Envoy connects to.
+    pub address: EnvoyAddress,
     /// The CA certificates that verify the server; `None` without TLS.
-    pub(super) ca_pem: Option<String>,
+    pub ca_pem: Option<String>,
 }
 
 /// Settings of the Prometheus listener, from the flags.
-pub(super) struct Prometheus {
-    pub(super) scrape_path: String,
+pub struct Prometheus {
+    /// The path at which metrics are served.
+    pub scrape_path: String,
     /// The port to which scrapes are routed instead of the admin interface.
-    pub(super) backend_port: Option<u16>,
-    pub(super) tls: Option<PrometheusTls>,
+    pub backend_port: Option<u16>,
+    /// `None` serves metrics without TLS.
+    pub tls: Option<PrometheusTls>,
 }
 
 impl Prometheus {
@@ -60,20 +70,26 @@ impl Prometheus {
 }
 
 /// TLS on the Prometheus listener. Envoy reads the files.
-pub(super) struct PrometheusTls {
-    pub(super) ca: Certificates,
-    pub(super) cert_file: String,
-    pub(super) key_file: String,
+pub struct PrometheusTls {
+    /// The CA that verifies clients.
+    pub ca: Certificates,
+    /// The listener's certificate.
+    pub cert_file: String,
+    /// The certificate's private key.
+    pub key_file: String,
 }
 
 /// CA certificates.
-pub(super) enum Certificates {
+pub enum Certificates {
+    /// The path of a PEM file.
     File(String),
+    /// The certificates themselves.
     Pem(String),
 }
 
 /// An address that Envoy connects to or listens on.
-pub(super) enum EnvoyAddress {
+pub enum EnvoyAddress {
+    /// An IP address and a port.
     Socket(SocketAddr),
     /// The path of a Unix socket.
     Pipe(String),
@@ -101,13 +117,16 @@ impl fmt::Display for EnvoyAddress {
 
 /// Why no bootstrap can be generated.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Error {
+pub enum Error {
+    /// A key of `Proxy.Config` is invalid.
     #[error(transparent)]
     Config(#[from] InvalidKey),
+    /// A listener would forward to port 0.
     #[error(
         "Metrics and /ready need a port other than 0 in -admin-bind and -prometheus-backend-port"
     )]
     NoBackendPort,
+    /// The access log's settings are invalid.
     #[error(transparent)]
     AccessLog(#[from] agent_xds::admin_log::Error),
 }
@@ -126,7 +145,7 @@ struct Parts {
 ///
 /// # Errors
 /// The first setting with an invalid value.
-pub(super) fn generate(
+pub fn generate(
     settings: &Settings,
     config: ProxyConfig<'_>,
     env: &dyn Fn(&str) -> Option<String>,
@@ -147,7 +166,7 @@ pub(super) fn generate(
 }
 
 /// Messages about settings that have no effect on the bootstrap.
-pub(super) fn warnings(settings: &Settings, config: ProxyConfig<'_>) -> Vec<&'static str> {
+pub fn warnings(settings: &Settings, config: ProxyConfig<'_>) -> Vec<&'static str> {
     let has = |key: &str| config.get(key).is_some();
     let rules = [
         (

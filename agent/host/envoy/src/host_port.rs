@@ -5,15 +5,22 @@ use std::net::{IpAddr, SocketAddr};
 
 /// Why a host name cannot be resolved.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum ResolveError {
+pub enum ResolveError {
+    /// The lookup has failed.
     #[error("cannot resolve {host:?}: {source}")]
-    Lookup { host: String, source: io::Error },
+    Lookup {
+        /// The host name.
+        host: String,
+        /// The resolver's error.
+        source: io::Error,
+    },
+    /// The lookup has returned no address.
     #[error("{0:?} has no IP address")]
     NoAddress(String),
 }
 
 /// Splits `HOST:PORT`. An IPv6 address is in brackets, and the host may be empty.
-pub(crate) fn split(text: &str) -> Option<(&str, u16)> {
+pub fn split(text: &str) -> Option<(&str, u16)> {
     let (host, port) = text.rsplit_once(':')?;
     let host = match host.strip_prefix('[') {
         Some(rest) => rest.strip_suffix(']')?,
@@ -25,7 +32,7 @@ pub(crate) fn split(text: &str) -> Option<(&str, u16)> {
 
 /// Resolves a host, because Envoy needs IP addresses in its bootstrap. Prefers IPv4, on which agents listen by default.
 /// An empty host means localhost.
-pub(super) async fn resolve(host: &str, port: u16) -> Result<SocketAddr, ResolveError> {
+pub async fn resolve(host: &str, port: u16) -> Result<SocketAddr, ResolveError> {
     if host.is_empty() || host == "localhost" {
         return Ok(SocketAddr::new(IpAddr::from([127, 0, 0, 1]), port));
     }

@@ -9,35 +9,53 @@ use std::process::{Command, Stdio};
 
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
-use super::rules::{self, Family, Redirection};
+use crate::redirection::{self, Family, Redirection};
 
 /// Arguments that make iptables wait up to 30 s for the lock on the tables.
 const WAIT: [&str; 2] = ["-w", "30"];
 
 /// Why the rules were not applied.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Error {
+pub enum Error {
+    /// The network namespace cannot be entered.
     #[error("cannot enter the network namespace {} of -netns: {source}", path.display())]
-    EnterNamespace { path: PathBuf, source: io::Error },
+    EnterNamespace {
+        /// Path of the namespace.
+        path: PathBuf,
+        /// The system's error.
+        source: io::Error,
+    },
+    /// A program cannot be started.
     #[error("cannot run {program}: {source}. Install iptables in PATH.")]
-    Run { program: String, source: io::Error },
+    Run {
+        /// Name of the program.
+        program: String,
+        /// The system's error.
+        source: io::Error,
+    },
+    /// A program has failed.
     #[error("{program} failed: {stderr}")]
-    Exit { program: String, stderr: String },
+    Exit {
+        /// Name of the program.
+        program: String,
+        /// Its message.
+        stderr: String,
+    },
+    /// The namespace has an IPv6 address, but ip6tables does not work.
     #[error(
         "connections to {address} would bypass the proxy, so make ip6tables work or disable IPv6: {source}"
     )]
     OpenIpv6 {
+        /// The address.
         address: Ipv6Addr,
+        /// The failure of ip6tables.
         source: Box<Error>,
     },
 }
 
 /// Applies the rules in a network namespace, by default that of this process. The rules of each address family are applied
 /// atomically. Returns the error of ip6tables if link-local addresses are left without rules.
-pub(super) fn apply(
-    redirection: &Redirection,
-    namespace: Option<&Path>,
-) -> Result<Option<Error>, Error> {
+pub fn apply(redirection: &Redirection, namespace: Option<&Path>) -> Result<Option<Error>, Error> {
     let work = || -> Result<Option<Error>, Error> {
         if let Some(path) = namespace {
             enter(path).map_err(|source| Error::EnterNamespace {
@@ -89,7 +107,7 @@ fn without_ip6tables(error: Error, if_inet6: &str) -> Result<Option<Error>, Erro
 
 fn plan(redirection: &Redirection, family: Family) -> Result<String, Error> {
     let current = run(program(family), &["-t", "nat", "-S"], "")?;
-    Ok(rules::plan(redirection, family, &current))
+    Ok(redirection::plan(redirection, family, &current))
 }
 
 fn restore(family: Family, rules: &str) -> Result<(), Error> {

@@ -8,7 +8,6 @@ use std::process::{Command, Stdio};
 
 use rustix::fs::{MemfdFlags, memfd_create};
 
-use crate::Failure;
 use agent_xds::ENVOY_VERSIONS;
 use agent_xds::discovery::SemanticVersion;
 
@@ -23,6 +22,32 @@ const HOT_RESTART_OPTIONS: [&str; 5] = [
     "--restart-epoch",
 ];
 
+/// Why Envoy was not started.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The binary cannot be run.
+    #[error(
+        "Couldn't run the Envoy binary {binary:?}: {source}. Install Envoy in PATH, or set -envoy-binary."
+    )]
+    Run {
+        /// Name or path of the binary.
+        binary: String,
+        /// The system's error.
+        source: io::Error,
+    },
+    /// The binary is not a supported version of Envoy.
+    #[error("{binary}: {problem}. To start it anyway, add -ignore-envoy-compatibility.")]
+    Version {
+        /// Name or path of the binary.
+        binary: String,
+        /// What is wrong with its version.
+        problem: String,
+    },
+    /// The in-memory file for the bootstrap cannot be created.
+    #[error("Error passing the bootstrap to Envoy: {0}")]
+    PassBootstrap(io::Error),
+}
+
 /// Why an Envoy binary is refused.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 enum VersionError {
@@ -34,26 +59,27 @@ enum VersionError {
 
 /// Checks the version of the Envoy binary. Returns a warning if it is older than the supported versions, and fails for any other
 /// unsupported version.
-pub(super) fn check_version(binary: &str) -> Result<Option<String>, Failure> {
+pub fn check_version(binary: &str) -> Result<Option<String>, Error> {
     let mut command = Command::new(binary);
     let output = command.arg("--version").stderr(Stdio::inherit()).output();
-    let output = output.map_err(|error| cannot_run(binary, &error))?;
+    let output = output.map_err(|source| cannot_run(binary, source))?;
     check_printed_version(&String::from_utf8_lossy(&output.stdout)).map_err(|problem| {
-        Failure::Message(format!(
-            "{binary}: {problem}. To start it anyway, add -ignore-envoy-compatibility."
-        ))
+        Error::Version {
+            binary: binary.to_owned(),
+            problem: problem.to_string(),
+        }
     })
 }
 
 /// Replaces this process with Envoy. Returns only if that fails.
-pub(super) fn exec(binary: &str, args: &[String], bootstrap: &str) -> Failure {
+pub fn exec(binary: &str, args: &[String], bootstrap: &str) -> Error {
     let file = match in_memory(bootstrap) {
         Ok(file) => file,
-        Err(error) => return Failure::because("Error passing the bootstrap to Envoy")(error),
+        Err(error) => return Error::PassBootstrap(error),
     };
     let path = format!("/dev/fd/{}", file.as_raw_fd());
     let error = Command::new(binary).args(arguments(&path, args)).exec();
-    cannot_run(binary, &error)
+    cannot_run(binary, error)
 }
 
 /// Creates an in-memory file that Envoy inherits. The bootstrap contains the token, so it must not be written to disk.
@@ -101,10 +127,9 @@ fn check_printed_version(printed: &str) -> Result<Option<String>, VersionError> 
     })
 }
 
-fn cannot_run(binary: &str, error: &io::Error) -> Failure {
-    Failure::Message(format!(
-        "Couldn't run the Envoy binary {binary:?}: {error}. Install Envoy in PATH, or set -envoy-binary."
-    ))
+fn cannot_run(binary: &str, source: io::Error) -> Error {
+    let binary = binary.to_owned();
+    Error::Run { binary, source }
 }
 
 #[cfg(test)]

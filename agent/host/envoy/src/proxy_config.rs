@@ -4,24 +4,23 @@ use std::net::{IpAddr, SocketAddr};
 
 use serde_json::Value;
 
-use super::host_port;
-use crate::Failure;
+use crate::host_port;
 
 /// The `Config` object of a proxy. Errors name the key, and say what is expected.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct ProxyConfig<'a>(pub(super) &'a Value);
+pub struct ProxyConfig<'a>(pub &'a Value);
 
 /// A key of `Proxy.Config` whose value cannot be used.
 #[derive(Debug, thiserror::Error)]
 #[error("Invalid {key} in Proxy.Config of the proxy or in proxy-defaults: {problem}")]
-pub(super) struct InvalidKey {
+pub struct InvalidKey {
     key: String,
     problem: Problem,
 }
 
 /// Why the value of a key cannot be used.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Problem {
+pub(crate) enum Problem {
     #[error("expected a string")]
     NotString,
     #[error("expected a list of strings")]
@@ -56,7 +55,7 @@ pub(super) enum Problem {
 
 impl<'a> ProxyConfig<'a> {
     /// A string; `None` if it is missing or empty.
-    pub(super) fn text(self, key: &str) -> Result<Option<&'a str>, InvalidKey> {
+    pub(crate) fn text(self, key: &str) -> Result<Option<&'a str>, InvalidKey> {
         match self.get(key) {
             None => Ok(None),
             Some(Value::String(text)) => Ok(Some(text)),
@@ -65,7 +64,7 @@ impl<'a> ProxyConfig<'a> {
     }
 
     /// A list of strings. A single string is a list of one.
-    pub(super) fn texts(self, key: &str) -> Result<Vec<&'a str>, InvalidKey> {
+    pub(crate) fn texts(self, key: &str) -> Result<Vec<&'a str>, InvalidKey> {
         let items = match self.get(key) {
             None => &[],
             Some(Value::Array(items)) => items.as_slice(),
@@ -76,7 +75,7 @@ impl<'a> ProxyConfig<'a> {
     }
 
     /// A port, as a number or a string; `None` if it is missing or 0.
-    pub(super) fn port(self, key: &str) -> Result<Option<u16>, InvalidKey> {
+    pub fn port(self, key: &str) -> Result<Option<u16>, InvalidKey> {
         let Some(value) = self.get(key) else {
             return Ok(None);
         };
@@ -87,7 +86,7 @@ impl<'a> ProxyConfig<'a> {
     }
 
     /// An address to listen on. An empty host means all interfaces.
-    pub(super) fn bind_address(self, key: &str) -> Result<Option<SocketAddr>, InvalidKey> {
+    pub fn bind_address(self, key: &str) -> Result<Option<SocketAddr>, InvalidKey> {
         let Some(text) = self.text(key)? else {
             return Ok(None);
         };
@@ -103,7 +102,7 @@ impl<'a> ProxyConfig<'a> {
     }
 
     /// JSON objects in a string, separated by commas.
-    pub(super) fn objects(self, key: &str) -> Result<Vec<Value>, InvalidKey> {
+    pub(crate) fn objects(self, key: &str) -> Result<Vec<Value>, InvalidKey> {
         let text = self.text(key)?.unwrap_or_default();
         let objects: Vec<Value> = serde_json::from_str(&format!("[{text}]"))
             .map_err(|error| invalid(key, Problem::NotJson(error)))?;
@@ -115,7 +114,7 @@ impl<'a> ProxyConfig<'a> {
     }
 
     /// One JSON object in a string.
-    pub(super) fn object(self, key: &str) -> Result<Option<Value>, InvalidKey> {
+    pub(crate) fn object(self, key: &str) -> Result<Option<Value>, InvalidKey> {
         let mut objects = self.objects(key)?;
         match objects.len() {
             0 | 1 => Ok(objects.pop()),
@@ -124,7 +123,7 @@ impl<'a> ProxyConfig<'a> {
     }
 
     /// The value of a key, which is case-insensitive as in Consul. `None` if the value is null or an empty string.
-    pub(super) fn get(self, key: &str) -> Option<&'a Value> {
+    pub(crate) fn get(self, key: &str) -> Option<&'a Value> {
         let fields = self.0.as_object()?;
         let similar = || fields.iter().find(|(k, _)| k.eq_ignore_ascii_case(key));
         let value = fields.get(key).or_else(|| Some(similar()?.1))?;
@@ -132,14 +131,8 @@ impl<'a> ProxyConfig<'a> {
     }
 }
 
-impl From<InvalidKey> for Failure {
-    fn from(error: InvalidKey) -> Self {
-        Self::Message(error.to_string())
-    }
-}
-
 /// The error for a key with an invalid value.
-pub(super) fn invalid(key: &str, problem: Problem) -> InvalidKey {
+pub(crate) fn invalid(key: &str, problem: Problem) -> InvalidKey {
     let key = key.to_owned();
     InvalidKey { key, problem }
 }

@@ -15,24 +15,30 @@ const DNS: &str = "CONSUL_DNS_REDIRECT";
 const CHAINS: [&str; 5] = [INBOUND, INBOUND_REDIRECT, OUTBOUND, OUTBOUND_REDIRECT, DNS];
 
 /// Describes which traffic is redirected to the proxy.
-pub(super) struct Redirection {
-    pub(super) inbound_port: u16,
-    pub(super) outbound_port: u16,
+pub struct Redirection {
+    /// The port of the proxy's public listener.
+    pub inbound_port: u16,
+    /// The port of the proxy's outbound listener.
+    pub outbound_port: u16,
     /// Whether outbound IPv6 traffic is redirected. Inbound traffic always is, or it would bypass the intentions.
-    pub(super) has_outbound_ipv6: bool,
-    pub(super) dns_ip: Option<IpAddr>,
+    pub has_outbound_ipv6: bool,
+    /// The address to redirect DNS queries to.
+    pub dns_ip: Option<IpAddr>,
     /// The port to redirect DNS queries to. If it is set, only the queries that are sent to `dns_ip` are redirected.
-    pub(super) dns_port: Option<u16>,
-    pub(super) excluded_inbound_ports: Vec<Ports>,
-    pub(super) excluded_outbound_ports: Vec<Ports>,
-    pub(super) excluded_networks: Vec<IpNet>,
+    pub dns_port: Option<u16>,
+    /// Inbound ports that are not redirected.
+    pub excluded_inbound_ports: Vec<Ports>,
+    /// Outbound ports that are not redirected.
+    pub excluded_outbound_ports: Vec<Ports>,
+    /// Networks to which traffic is not redirected.
+    pub excluded_networks: Vec<IpNet>,
     /// Users whose traffic is not redirected, including the proxy's own user.
-    pub(super) excluded_users: Vec<User>,
+    pub excluded_users: Vec<User>,
 }
 
 /// An IP address family. Each has its own tables.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Family {
+pub(crate) enum Family {
     V4,
     V6,
 }
@@ -45,10 +51,11 @@ impl Family {
 
 /// A port, or the range `FIRST:LAST`.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Ports(u16, u16);
+pub struct Ports(u16, u16);
 
 impl Ports {
-    pub(super) fn one(port: u16) -> Self {
+    /// A single port.
+    pub fn one(port: u16) -> Self {
         Self(port, port)
     }
 
@@ -73,7 +80,7 @@ impl FromStr for Ports {
 }
 
 /// Parses a network, or a single IP address, which `IpNet`'s own parser refuses.
-pub(super) fn parse_network(text: &str) -> Result<IpNet, &'static str> {
+pub fn parse_network(text: &str) -> Result<IpNet, &'static str> {
     let network = || match text.split_once('/') {
         Some((ip, length)) => IpNet::new(ip.parse().ok()?, length.parse().ok()?).ok(),
         None => text.parse::<IpAddr>().ok().map(IpNet::from),
@@ -83,7 +90,7 @@ pub(super) fn parse_network(text: &str) -> Result<IpNet, &'static str> {
 
 /// A user's ID or name, or a range of IDs. It is validated to be a single word, because it becomes part of a rule.
 #[derive(Debug, Clone)]
-pub(super) struct User(String);
+pub struct User(String);
 
 impl FromStr for User {
     type Err = &'static str;
@@ -100,7 +107,7 @@ impl FromStr for User {
 
 /// Builds one transaction that replaces this command's earlier rules and keeps all other rules. `current` is the NAT table as
 /// `iptables -S` prints it.
-pub(super) fn plan(redirection: &Redirection, family: Family, current: &str) -> String {
+pub(crate) fn plan(redirection: &Redirection, family: Family, current: &str) -> String {
     let mut lines = vec!["*nat".to_owned()];
     // Declaring a chain creates it, or flushes it if it exists.
     lines.extend(CHAINS.map(|chain| format!(":{chain} - [0:0]")));

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use jiff::Timestamp;
 
-use super::envoy::{Chain, Cluster, Envoy, Listener, Next};
+use crate::admin::{Chain, Cluster, Envoy, Listener, Next};
 use agent_types::cidr;
 use agent_types::diagnosis::quote;
 use agent_types::spiffe::ServiceId;
@@ -14,32 +14,43 @@ const SEE_STATUS: &str =
     "'agent connect proxy-status' shows which resources Envoy has rejected or is missing.";
 
 /// How the user names an upstream.
-pub(super) enum Upstream {
+pub enum Upstream {
+    /// The ID of the upstream's own listener.
     Id(String),
+    /// The address that the application dials through a transparent proxy.
     Ip(IpAddr),
 }
 
 /// The result of one check.
-pub(super) struct Check {
-    pub(super) stage: &'static str,
-    pub(super) outcome: Outcome,
-    pub(super) found: String,
+pub struct Check {
+    /// The part of the path that was checked.
+    pub stage: &'static str,
+    /// Whether requests pass that part.
+    pub outcome: Outcome,
+    /// What the check has found.
+    pub found: String,
     /// Empty if the check has passed.
-    pub(super) remedy: String,
+    pub remedy: String,
 }
 
+/// Whether requests pass a part of the path.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(super) enum Outcome {
+pub enum Outcome {
+    /// All requests pass.
     Passed,
     /// The check cannot tell whether requests succeed, or only some requests do.
     Uncertain,
+    /// No request passes.
     Failed,
 }
 
 /// The result of evaluating the intentions for a source and a destination.
-pub(super) enum Decision {
+pub enum Decision {
+    /// The connection is allowed.
     Allowed,
+    /// An intention denies the connection.
     Denied,
+    /// No intention matches, and the default policy denies the connection.
     DeniedByDefault,
     /// The intention has L7 permissions, so the decision depends on the request.
     ByRequest,
@@ -70,11 +81,7 @@ impl Check {
 }
 
 /// Runs the checks that need only Envoy. Also returns the services that currently receive the requests.
-pub(super) fn follow(
-    envoy: &Envoy,
-    upstream: &Upstream,
-    now: Timestamp,
-) -> (Vec<Check>, Vec<ServiceId>) {
+pub fn follow(envoy: &Envoy, upstream: &Upstream, now: Timestamp) -> (Vec<Check>, Vec<ServiceId>) {
     let mut checks = vec![connection(envoy)];
     let (check, chains) = listener(envoy, upstream);
     checks.push(check);
@@ -117,15 +124,13 @@ pub(super) fn follow(
 }
 
 /// The targets of the filter chains, formatted for display.
-pub(super) fn destinations<'a>(
-    envoy: &'a Envoy,
-    chains: impl IntoIterator<Item = &'a Chain>,
-) -> String {
+pub fn destinations<'a>(envoy: &'a Envoy, chains: impl IntoIterator<Item = &'a Chain>) -> String {
     let names = clusters(envoy, chains).into_iter().map(short_name);
     names.collect::<Vec<_>>().join(", ")
 }
 
-pub(super) fn intention(
+/// Describes the agent's decision about a connection.
+pub fn intention(
     source: &ServiceId,
     destination: &ServiceId,
     decision: Result<Decision, agent_client::Error>,

@@ -1,4 +1,4 @@
-//! Programs that `agent lock` and `agent watch` run for the user.
+//! Programs that `agent lock` and `agent watch` run for the user, and the signals that stop them.
 
 use std::collections::BTreeSet;
 use std::io::{self, Write as _};
@@ -12,7 +12,7 @@ use tokio::time::{sleep, timeout};
 mod descendants;
 mod stop_signals;
 
-pub(super) use stop_signals::StopSignals;
+pub use stop_signals::StopSignals;
 
 /// How long to wait for processes to exit after a signal before escalating to the next signal.
 const GRACE: Duration = Duration::from_secs(10);
@@ -21,7 +21,7 @@ const GRACE: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(20);
 
 /// Builds the command from `words`: a program with its arguments, or a shell command line if `shell` is set.
-pub(super) fn command(shell: bool, words: &[String]) -> Command {
+pub fn command(shell: bool, words: &[String]) -> Command {
     match (shell, words) {
         (false, [program, args @ ..]) => {
             let mut command = Command::new(program);
@@ -40,7 +40,7 @@ pub(super) fn command(shell: bool, words: &[String]) -> Command {
 ///
 /// The command stays in this process's process group, so that it can read from the terminal and receives Ctrl-C. Its descendants
 /// are found through `/proc`.
-pub(super) struct RunningCommand {
+pub struct RunningCommand {
     id: i32,
     ended: oneshot::Receiver<io::Result<ExitStatus>>,
     has_ended: bool,
@@ -52,7 +52,7 @@ impl RunningCommand {
     ///
     /// # Errors
     /// When it cannot be started.
-    pub(super) fn start(command: &mut Command, input: Vec<u8>) -> io::Result<Self> {
+    pub fn start(command: &mut Command, input: Vec<u8>) -> io::Result<Self> {
         let child = command.spawn()?;
         let id = i32::try_from(child.id()).map_err(io::Error::other)?;
         let (tell, ended) = oneshot::channel();
@@ -72,7 +72,7 @@ impl RunningCommand {
     ///
     /// # Errors
     /// When the exit status is unknown.
-    pub(super) async fn wait(&mut self) -> io::Result<ExitStatus> {
+    pub async fn wait(&mut self) -> io::Result<ExitStatus> {
         let status = (&mut self.ended).await;
         self.has_ended = true;
         let status = status.map_err(io::Error::other)??;
@@ -81,13 +81,13 @@ impl RunningCommand {
     }
 
     /// The exit status of the command itself, once it is known.
-    pub(super) fn status(&self) -> Option<ExitStatus> {
+    pub fn status(&self) -> Option<ExitStatus> {
         self.status
     }
 
     /// Sends `signal` to the command and its descendants, and escalates to SIGTERM and SIGKILL for those that remain. Returns
     /// whether all have exited.
-    pub(super) async fn stop(&mut self, signal: Signal) -> bool {
+    pub async fn stop(&mut self, signal: Signal) -> bool {
         let mut signals = vec![signal, Signal::TERM, Signal::KILL];
         signals.dedup();
         for signal in signals {
@@ -107,7 +107,7 @@ impl RunningCommand {
     }
 
     /// Waits until the command and all its descendants have exited.
-    pub(super) async fn all_ended(&mut self) {
+    pub async fn all_ended(&mut self) {
         if !self.has_ended {
             // Ignore the error: the command has exited even if its status is unknown.
             let _ = self.wait().await;

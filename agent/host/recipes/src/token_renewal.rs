@@ -21,20 +21,21 @@ const RETRY_PAUSE_MAX: Duration = Duration::from_secs(5);
 const LOGOUT_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// The token of a login.
-pub(super) struct Token {
+pub struct Token {
+    /// The secret ID.
     pub secret: String,
     /// `None` if the token does not expire.
     pub lifetime: Option<Duration>,
 }
 
 /// The requests and the sink file. Errors are messages for the user. Tests use a fake.
-pub(super) trait Logins {
+pub trait Logins {
     /// Logs in, and stores the token in the sink file.
-    async fn log_in(&mut self) -> Result<Token, String>;
+    fn log_in(&mut self) -> impl Future<Output = Result<Token, String>>;
     /// Whether the servers accept this token.
-    async fn is_valid(&mut self, secret: &str) -> Result<bool, String>;
+    fn is_valid(&mut self, secret: &str) -> impl Future<Output = Result<bool, String>>;
     /// Deletes this token. Succeeds if it is gone already.
-    async fn log_out(&mut self, secret: &str) -> Result<(), String>;
+    fn log_out(&mut self, secret: &str) -> impl Future<Output = Result<(), String>>;
     /// Prints a line of the log.
     fn log(&mut self, text: &str);
 }
@@ -52,7 +53,7 @@ struct Tokens {
 ///
 /// # Errors
 /// The logout failed.
-pub(super) async fn run(
+pub async fn run(
     logins: &mut impl Logins,
     inherited: Option<String>,
     stop: impl Future,

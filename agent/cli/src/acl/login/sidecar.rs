@@ -1,4 +1,4 @@
-//! `agent login -renew`: the requests, files and signals of the [renewal](super::renewal).
+//! `agent login -renew`: the requests, files and signals of the [renewal](token_renewal).
 
 use std::fs;
 use std::io;
@@ -8,12 +8,12 @@ use hyper::StatusCode;
 use jiff::Timestamp;
 use serde_json::{Map, Value};
 
-use super::renewal::{self, Logins, Token};
 use super::{Call, LoginFlags, exchange, text, write};
-use crate::child_process::StopSignals;
 use crate::{CommandResult, Failure, Io};
 use agent_client::api::{self, Request};
 use agent_client::{Client, Error};
+use agent_recipes::child_process::StopSignals;
+use agent_recipes::token_renewal::{self, Logins, Token};
 
 /// Timeout of a request. It covers an election, and leaves time for the logout within the grace period of a pod.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(10);
@@ -44,7 +44,7 @@ pub(super) async fn run(
     let inherited = agent_env::text_file::read(sink).ok();
     let inherited = inherited.filter(|secret| uuid::Uuid::try_parse(secret).is_ok());
     let mut sidecar = Sidecar { flags, meta, io };
-    renewal::run(&mut sidecar, inherited, signals.next())
+    token_renewal::run(&mut sidecar, inherited, signals.next())
         .await
         .map_err(Failure::Message)?;
 

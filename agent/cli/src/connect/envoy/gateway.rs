@@ -7,9 +7,9 @@ use serde_json::{Map, Value, json};
 
 use super::flags::Flags;
 use crate::Failure;
-use crate::connect::host_port;
 use agent_client::{Client, api};
 use agent_config::sockaddr::{self, Network};
+use agent_envoy::host_port;
 
 /// Default port of a gateway. Source: Consul.
 const DEFAULT_PORT: u16 = 8443;

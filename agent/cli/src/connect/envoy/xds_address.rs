@@ -7,13 +7,13 @@ use hyper::StatusCode;
 use serde_json::Value;
 use tokio::net::{TcpStream, UnixStream};
 
-use super::bootstrap::{EnvoyAddress, XdsServer};
 use super::flags::Flags;
 use super::read_ca;
 use crate::api::flag_or_variable;
-use crate::connect::host_port;
 use crate::{Failure, Io};
 use agent_client::{Address, Client, api};
+use agent_envoy::bootstrap::{EnvoyAddress, XdsServer};
+use agent_envoy::host_port;
 
 /// The conventional port of gRPC without TLS.
 const DEFAULT_PORT: u16 = 8502;

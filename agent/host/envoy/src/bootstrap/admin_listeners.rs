@@ -8,7 +8,7 @@ use super::{
     Certificates, EnvoyAddress, Error, Parts, PrometheusTls, Settings, extension, static_cluster,
     tls_socket,
 };
-use crate::connect::proxy_config::ProxyConfig;
+use crate::proxy_config::ProxyConfig;
 
 pub(super) const PROMETHEUS_KEY: &str = "envoy_prometheus_bind_addr";
 

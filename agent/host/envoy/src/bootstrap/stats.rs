@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::{EnvoyAddress, Settings, extension};
-use crate::connect::proxy_config::{InvalidKey, Problem, ProxyConfig, invalid};
+use crate::proxy_config::{InvalidKey, Problem, ProxyConfig, invalid};
 
 /// The flush intervals that Envoy accepts.
 const FLUSH_INTERVALS: Range<Duration> = Duration::from_millis(1)..Duration::from_secs(300);

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::{AGENT_CLUSTER, Certificates, EnvoyAddress, Parts, Settings};
-use crate::connect::proxy_config::{InvalidKey, Problem, invalid};
+use crate::proxy_config::{InvalidKey, Problem, invalid};
 
 pub(super) const KEY: &str = "envoy_bootstrap_json_tpl";
 

@@ -7,14 +7,14 @@ use rustix::process::Signal;
 use tokio::signal::unix::{self, SignalKind};
 
 /// Handlers for stop signals, which replace the default action of terminating the process.
-pub(crate) struct StopSignals(Vec<(Signal, unix::Signal)>);
+pub struct StopSignals(Vec<(Signal, unix::Signal)>);
 
 impl StopSignals {
     /// Starts listening for SIGINT and SIGTERM, the two signals that Consul's commands forward.
     ///
     /// # Errors
     /// When a signal handler cannot be installed.
-    pub(crate) fn listen() -> io::Result<Self> {
+    pub fn listen() -> io::Result<Self> {
         Ok(Self(vec![catch(Signal::INT)?, catch(Signal::TERM)?]))
     }
 
@@ -23,7 +23,7 @@ impl StopSignals {
     ///
     /// # Errors
     /// When a signal handler cannot be installed.
-    pub(crate) fn listen_as_parent() -> io::Result<Self> {
+    pub fn listen_as_parent() -> io::Result<Self> {
         let mut signals = Self::listen()?;
         let ignored = ignored_signals().unwrap_or(u64::MAX);
         let is_fatal = |signal: &Signal| ignored & (1 << (signal.as_raw() - 1)) == 0;
@@ -38,7 +38,7 @@ impl StopSignals {
     }
 
     /// Waits for the next signal. Cancel safe.
-    pub(crate) async fn next(&mut self) -> Signal {
+    pub async fn next(&mut self) -> Signal {
         let streams = self.0.iter_mut().map(|(_, stream)| Box::pin(stream.recv()));
         let (_, position, _) = select_all(streams.collect::<Vec<_>>()).await;
         self.0[position].0

@@ -1,0 +1,14 @@
+//! Runs an Envoy proxy on a host: its bootstrap configuration, its process, the iptables rules of a transparent proxy, and the
+//! analysis of a running Envoy.
+//!
+//! The configuration that Envoy receives later over xDS is in `agent-xds`. Nothing here parses flags or prints. The crate may use
+//! the groups up to `host`.
+
+pub mod admin;
+pub mod bootstrap;
+pub mod host_port;
+pub mod iptables;
+pub mod process;
+pub mod proxy_config;
+pub mod redirection;
+pub mod troubleshoot;
