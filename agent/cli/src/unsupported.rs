@@ -25,6 +25,12 @@ pub(super) fn connect_proxy() -> Failure {
     Failure::Message(reason.to_owned())
 }
 
+/// The failure of a command that changes a peering.
+pub(super) fn peering() -> Failure {
+    let reason = "peering is not supported: to connect datacenters, join them over the WAN";
+    Failure::Message(reason.to_owned())
+}
+
 /// The failure of a command that only Consul Enterprise has.
 pub(super) fn enterprise(command: &str) -> Failure {
     Failure::Message(format!("{command} is a feature of Consul Enterprise"))

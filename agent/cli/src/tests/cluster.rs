@@ -71,27 +71,25 @@ fn services_export_command_keeps_the_existing_exports() {
 }
 
 #[test]
-fn peering_commands_call_the_peering_api() {
-    let (out, sent) = good("peering list", &[(200, "[]")]);
+fn peering_lists_nothing_and_refuses_changes() {
+    let (out, sent) = good("peering list", &[]);
     assert_eq!(out, "There are no peering connections.\n");
-    assert_eq!(sent, ["GET /v1/peerings"]);
-    let none = bad(
-        "peering read -name b",
-        &[(404, "Peering not found for \"b\"")],
-    );
+    assert!(sent.is_empty());
+    assert_eq!(good("peering list -format=json", &[]).0, "[]\n");
+    let none = bad("peering read -name b", &[]);
     assert_eq!(none, "No peering with name b found.\n");
-    let refused = bad(
-        "peering generate-token -name b",
-        &[(500, "peering must be enabled to use this endpoint")],
-    );
-    assert_eq!(
-        refused,
-        "Error generating peering token for b: Unexpected response code: 500 (peering must be enabled to use this endpoint)\n"
-    );
-    let (out, sent) = good("peering delete -name b", &[(200, "")]);
-    assert_eq!(sent, ["DELETE /v1/peering/b"]);
-    assert!(out.contains("for deletion"));
     assert!(bad("peering read", &[]).starts_with("Missing the required -name flag"));
+
+    for line in [
+        "peering delete -name b",
+        "peering establish -name b -peering-token t -meta a=b",
+        "peering generate-token -name b -server-external-addresses a",
+    ] {
+        assert!(
+            bad(line, &[]).starts_with("peering is not supported"),
+            "{line}"
+        );
+    }
 }
 
 #[test]

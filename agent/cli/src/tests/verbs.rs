@@ -11,7 +11,7 @@ const OBJECT: &str = r#"{"ID":"i","Name":"n","Policies":[{"ID":"p"}],"Roles":[{"
     "ServiceIdentities":[{"ServiceName":"web","Datacenters":["dc1","dc2"]},{"ServiceName":"db"}]}"#;
 
 /// Each command group, with the flags that its subcommands require if they define them.
-const GROUPS: [(&str, &str); 7] = [
+const GROUPS: [(&str, &str); 6] = [
     ("acl auth-method", "-name -type"),
     ("acl binding-rule", "-id -method"),
     ("acl policy", "-name"),
@@ -21,7 +21,6 @@ const GROUPS: [(&str, &str); 7] = [
         "acl token",
         "-id -policy-name -role-name -service-identity -node-identity",
     ),
-    ("peering", "-name -peering-token"),
 ];
 
 thread_local! {
@@ -88,14 +87,7 @@ fn subcommand_applies_its_own_flags_and_warns_about_flags_of_sibling_commands() 
                 .iter()
                 .filter(|(flag, _)| needed.split(' ').any(|name| name == flag));
             let line = needed.fold(command.clone(), |line, flag| line + &given(flag, 1));
-            let answers = [(
-                200,
-                if command == "peering list" {
-                    "[]"
-                } else {
-                    OBJECT
-                },
-            ); 3];
+            let answers = [(200, OBJECT); 3];
             let plain = ran(&line, &answers);
             assert_eq!((plain.code, plain.err.as_str()), (0, ""), "{line}");
             for flag in all.difference(&of_all_commands) {
