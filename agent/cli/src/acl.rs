@@ -134,14 +134,6 @@ fn text<'a>(row: &'a Value, key: &str) -> &'a str {
     row[key].as_str().unwrap_or_default()
 }
 
-/// The `name` variable of a templated policy. Older agents spell the key `Name`.
-fn variable(variables: &Value) -> &str {
-    match text(variables, "name") {
-        "" => text(variables, "Name"),
-        name => name,
-    }
-}
-
 /// Builds lines of the form `Label:   value`, with aligned values.
 struct Lines {
     width: usize,
@@ -224,7 +216,7 @@ impl Lines {
         self.section("Node Identities", nodes);
         let templated = list("TemplatedPolicies").map(|policy| {
             let mut line = text(policy, "TemplateName").to_owned();
-            let name = variable(&policy["TemplateVariables"]);
+            let name = text(&policy["TemplateVariables"], "name");
             if !name.is_empty() {
                 line.push_str(&format!(" (Name: {name})"));
             }

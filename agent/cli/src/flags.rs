@@ -226,7 +226,7 @@ fn takes(flag: &Arg, next: &str) -> bool {
 
 /// Converts the value of an integer flag to decimal, if it uses Go's literal syntax: `0x1f`, `0o17`, `0b11` or `1_000`.
 ///
-/// Unlike in Go, a leading zero does not mean octal, because earlier releases read `010` as ten.
+/// Unlike in Go, a leading zero does not mean octal: `010` is ten.
 fn as_decimal(flag: &Arg, value: &str) -> Option<String> {
     let integers = [
         TypeId::of::<u8>(),

@@ -35,7 +35,7 @@ pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     let client = flags.api.client(io)?;
     let mut joined = 0;
     for address in &flags.addresses {
-        // Do not send provider arguments: they may contain secrets, which an agent of an earlier release would log.
+        // Do not send provider arguments: they may contain secrets, which the agent could log.
         if let Err(why) = discovery::check_address(address) {
             io.fail(format!("Error joining: {why}"));
             continue;

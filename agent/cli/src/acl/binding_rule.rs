@@ -8,7 +8,7 @@ use super::super::verb::{self, Uses as _};
 use super::super::{CommandResult, Failure, Io, Line, flags};
 use super::id::Kind;
 use super::resource::{CommonFlags, Resource};
-use super::{Call, Lines, text, variable};
+use super::{Call, Lines, text};
 use agent_client::api;
 
 const RULE: Resource = Resource {
@@ -182,7 +182,7 @@ fn pretty(row: &Value, with_meta: bool) -> String {
     ] {
         lines.line(label, text(row, key));
     }
-    let name = variable(&row["BindVars"]);
+    let name = text(&row["BindVars"], "name");
     lines.section(
         "BindVars",
         (!name.is_empty()).then(|| format!("- Name: {name}")),

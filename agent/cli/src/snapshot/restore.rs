@@ -137,8 +137,7 @@ async fn prepare(flags: &Flags, io: &mut Io<'_>) -> Result<Prepared, Failure> {
         )));
     }
 
-    // If this is one of our snapshots wrapped in Consul's archive format, unwrap it here, because agents of release 0.2.0 treat
-    // every such archive as a Consul snapshot.
+    // One of our snapshots may be wrapped in Consul's archive format.
     let bytes = unwrap_own(&bytes, snapshot_bytes_max()).map_err(Failure::because(&failed))?;
     let (about, state) = decode(&bytes).map_err(Failure::because(&failed))?;
     let location = location.to_string();
