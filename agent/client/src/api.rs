@@ -26,7 +26,6 @@ pub mod intention;
 pub mod keyring;
 pub mod kv;
 pub mod operator;
-pub mod peering;
 pub mod prepared_query;
 pub mod raft;
 mod request;
@@ -84,15 +83,6 @@ impl Client {
     /// Any [`Error`].
     pub async fn put_json<T: DeserializeOwned>(&self, path: &str, body: Bytes) -> Result<T, Error> {
         let response = self.put(path, body).await?.success()?;
-        self.decode(path, &response)
-    }
-
-    /// Sends a DELETE and decodes the JSON body of a 2xx response.
-    ///
-    /// # Errors
-    /// Any [`Error`].
-    pub async fn delete_json<T: DeserializeOwned>(&self, path: &str) -> Result<T, Error> {
-        let response = self.delete(path).await?.success()?;
         self.decode(path, &response)
     }
 

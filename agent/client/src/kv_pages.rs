@@ -162,7 +162,7 @@ impl Client {
             return Err(Error::Decode {
                 url: self.inner.endpoint.url(path),
                 source: serde_json::Error::custom(
-                    "paging and following KV changes need an agent of consulcluster 0.7.0 or later",
+                    "paging and following KV changes need an agent of consulcluster, not of Consul",
                 ),
             });
         }

@@ -39,15 +39,13 @@ pub struct ComparedServer {
     /// The remedy if the server's state differs; otherwise empty.
     pub remedy: String,
     /// Whether the server's files are intact.
-    #[serde(default)]
     pub files: FileResult,
     /// Description of the damage, or the reason why the files were not checked; otherwise empty.
-    #[serde(default)]
     pub files_detail: String,
 }
 
 /// The result of a server's verification of its own files.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum FileResult {
     /// No file is damaged.
@@ -56,8 +54,7 @@ pub enum FileResult {
     Repaired,
     /// A file is still damaged.
     Damaged,
-    /// The server reported no result. Releases before 0.7.0 never report one.
-    #[default]
+    /// The server reported no result.
     NotChecked,
 }
 

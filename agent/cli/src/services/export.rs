@@ -137,7 +137,7 @@ pub(super) async fn list(flags: ListFlags, io: &mut Io<'_>) -> CommandResult {
         return Err(Failure::Message(text));
     }
     let client = flags.api.client(io)?;
-    let request = api::peering::exported_services().params(flags.server.params());
+    let request = api::config_entry::exported_services().params(flags.server.params());
     let found = client.send(&request).await;
     let found = found.map_err(Failure::because("Error listing exported services"))?;
     if flags.format == "json" {

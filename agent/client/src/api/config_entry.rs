@@ -35,6 +35,11 @@ pub fn delete_by_key(key: &str) -> Request<bool> {
     Request::delete(path(key))
 }
 
+/// Lists the services that the entry `exported-services` names, with their consumers.
+pub fn exported_services() -> Request<Vec<Value>> {
+    Request::get("/v1/exported-services")
+}
+
 fn path(key: &str) -> String {
     format!("/v1/config/{}", escape_path(key))
 }
