@@ -157,6 +157,5 @@ pub fn digest(texts: &[&[u8]]) -> String {
     }
     let mut sum = sha2::Sha256::new();
     texts.iter().for_each(|text| sum.update(text));
-    let digits = sum.finalize();
-    digits.iter().map(|byte| format!("{byte:02x}")).collect()
+    data_encoding::HEXLOWER.encode(&sum.finalize())
 }

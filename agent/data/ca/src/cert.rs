@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use data_encoding::HEXLOWER;
 use rcgen::string::Ia5String;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, KeyIdMethod, KeyPair,
@@ -186,7 +187,7 @@ fn check_text(pem: &str) -> Result<(), Error> {
     all.iter().try_for_each(|der| parse(der).map(drop))
 }
 
-/// Returns the reason why proxies cannot use a stored root, if any. Releases before 0.5.0 accepted such roots.
+/// Returns the reason why proxies cannot use a stored root, if any. A stored root may predate the checks of a new one.
 pub fn defect(root: &CaRoot) -> Option<Error> {
     let checked = match root.external_trust_domain.parse() {
         Ok(id) if root.active => {
@@ -354,6 +355,6 @@ pub(super) fn key_id<'a>(cert: &'a X509Certificate<'_>) -> Option<&'a [u8]> {
 }
 
 pub(super) fn hex_with_colons(bytes: &[u8]) -> String {
-    let bytes: Vec<_> = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-    bytes.join(":")
+    let pairs: Vec<_> = bytes.chunks(1).map(|byte| HEXLOWER.encode(byte)).collect();
+    pairs.join(":")
 }

@@ -3,6 +3,7 @@
 
 use std::io::{self, Read};
 
+use data_encoding::HEXLOWER;
 use flate2::read::GzDecoder;
 use sha2::{Digest as _, Sha256};
 
@@ -118,10 +119,6 @@ pub(crate) fn read_with(
     about.ok_or_else(|| missing(META))
 }
 
-pub(crate) fn hexadecimal(digest: &[u8]) -> String {
-    digest.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 fn missing(name: &str) -> Error {
     Error::Damaged(format!("{name} is missing"))
 }
@@ -141,7 +138,7 @@ struct Hashed<R> {
 impl<R> Hashed<R> {
     /// The checksum in hexadecimal.
     fn sum(self) -> String {
-        hexadecimal(&self.hasher.finalize())
+        HEXLOWER.encode(&self.hasher.finalize())
     }
 }
 

@@ -4,12 +4,13 @@
 use std::io::{self, Read};
 
 use bytes::{Buf as _, Bytes};
+use data_encoding::HEXLOWER;
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use sha2::{Digest as _, Sha256};
 
-use crate::archive::{self, Error, META, STATE, SUMS, TEXT_BYTES_MAX, hexadecimal, is_archive};
+use crate::archive::{self, Error, META, STATE, SUMS, TEXT_BYTES_MAX, is_archive};
 use agent_types::archive::About;
 
 /// The `Version` in the metadata. Consul does not know this version, so it refuses the restore before replacing its state.
@@ -42,8 +43,8 @@ pub fn wrap(about: &About, pieces: &[Bytes]) -> io::Result<Vec<u8>> {
     pieces.iter().for_each(|piece| state_sum.update(piece));
     let sums = format!(
         "{}  {META}\n{}  {STATE}\n",
-        hexadecimal(&Sha256::digest(&meta)),
-        hexadecimal(&state_sum.finalize())
+        HEXLOWER.encode(&Sha256::digest(&meta)),
+        HEXLOWER.encode(&state_sum.finalize())
     );
 
     let mut files = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::fast()));

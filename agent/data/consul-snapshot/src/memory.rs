@@ -1,7 +1,6 @@
 //! The memory that a server needs for a restore.
 
-/// Environment variable in which the operator passes the servers' memory limit to a restore Job, in bytes. It is not a flag,
-/// because older agents would reject an unknown flag.
+/// Environment variable in which the operator passes the servers' memory limit to a restore Job, in bytes.
 pub const SERVER_MEMORY_VARIABLE: &str = "AGENT_SERVER_MEMORY_BYTES";
 
 /// The required memory as a multiple of the snapshot's size. Data that compresses well needs more.

@@ -412,10 +412,7 @@ fn truncated_and_changed_archives_are_refused() {
 /// An archive of a state, with the right checksums.
 fn archive(state: &[u8]) -> Vec<u8> {
     let meta = br#"{"Version":1,"ID":"1-9-5","Index":9,"Term":1,"Size":7}"#;
-    let sum = |bytes: &[u8]| -> String {
-        let digest = Sha256::digest(bytes);
-        digest.iter().map(|byte| format!("{byte:02x}")).collect()
-    };
+    let sum = |bytes: &[u8]| data_encoding::HEXLOWER.encode(&Sha256::digest(bytes));
     let sums = format!("{}  meta.json\n{}  state.bin\n", sum(meta), sum(state));
     let encoder = GzEncoder::new(Vec::new(), Compression::fast());
     let mut files = tar::Builder::new(encoder);

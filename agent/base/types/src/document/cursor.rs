@@ -8,7 +8,7 @@ use super::tree::{Position, TreeError, Value};
 pub(crate) const MAX_DEPTH: usize = 64;
 
 /// Whether a character is whitespace. This includes non-ASCII and zero-width spaces, which text copied from a web page may
-/// contain.
+/// contain, and the byte order mark, which the body of a request may start with.
 pub(crate) fn is_blank(c: char) -> bool {
     c.is_whitespace() || matches!(c, '\u{200b}' | '\u{feff}')
 }
@@ -20,8 +20,6 @@ pub(crate) struct Cursor<'a> {
 
 impl<'a> Cursor<'a> {
     pub(crate) fn new(text: &'a str) -> Self {
-        // Some editors add a byte order mark.
-        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
         Self {
             rest: text.chars(),
             at: Position { line: 1, column: 1 },

@@ -4,6 +4,8 @@ use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
 
+use agent_types::cidr::IpNet;
+
 /// An address and the length of its network's prefix: `10.1.2.3/8`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Prefix {
@@ -55,9 +57,9 @@ impl Prefix {
 
     /// Whether this network contains the whole network of `other`.
     pub(super) fn contains(&self, other: &Prefix) -> bool {
-        self.ip.is_ipv4() == other.ip.is_ipv4()
-            && self.first() <= other.first()
-            && other.last() <= self.last()
+        let network = |prefix: &Prefix| IpNet::new(prefix.ip, prefix.length).ok();
+        let networks = network(self).zip(network(other));
+        networks.is_some_and(|(outer, inner)| outer.contains(&inner))
     }
 
     /// Whether one of the blocks contains the network.
