@@ -21,6 +21,7 @@ use serde::{Deserialize, Serialize};
 use crate::{EntryLookup, EntrySet};
 use compiler::{Compiler, protocol_of};
 
+pub use compiler::configured_protocol;
 pub use error::Error;
 pub use graph::{
     Chain, DefaultScope, FailoverTargets, Node, NodeType, Resolver, RouteEdge, SplitEdge, Target,
@@ -98,7 +99,7 @@ pub(crate) fn outline(service: &str, entries: &EntrySet) -> Result<Outline, Erro
 }
 
 /// Counts the failover targets of a chain, and fails only if they exceed `limit`. Other chains are compiled without a limit,
-/// because 0.7.0 has none.
+/// because stored chains may exceed it, and all servers must apply the log alike.
 pub(crate) fn count_failovers(
     service: &str,
     entries: &EntrySet,

@@ -41,14 +41,18 @@ pub(super) fn or<'a>(given: &'a str, otherwise: &'a str) -> &'a str {
     if given.is_empty() { otherwise } else { given }
 }
 
-/// The protocol of one service, in lower case.
-pub(super) fn protocol_of<'a>(service: &str, found: &'a dyn EntryLookup) -> Cow<'a, str> {
+/// The protocol that the config entries set for one service; empty if they set none.
+pub fn configured_protocol<'a>(service: &str, found: &'a dyn EntryLookup) -> &'a str {
     // With `service-defaults`, the global protocol does not apply even if they set none.
-    let protocol = match found.get::<ServiceDefaults>(service) {
+    match found.get::<ServiceDefaults>(service) {
         Some(defaults) => &defaults.protocol,
         None => found.only().map_or("", ProxyDefaults::protocol),
-    };
-    fold(or(protocol, TCP))
+    }
+}
+
+/// The protocol of one service, in lower case.
+pub(super) fn protocol_of<'a>(service: &str, found: &'a dyn EntryLookup) -> Cow<'a, str> {
+    fold(or(configured_protocol(service, found), TCP))
 }
 
 impl<'a> Compiler<'a> {

@@ -11,8 +11,7 @@ use crate::fields::Fields as _;
 use crate::instances::{Selection, Source};
 use crate::registration::{Upstream, UpstreamSettings};
 use crate::values::non_empty;
-use agent_entries::chain::{Chain, ChainRequest, Target};
-use agent_entries::model::{ProxyDefaults, ServiceDefaults};
+use agent_entries::chain::{Chain, ChainRequest, Target, configured_protocol};
 
 impl<'a> Builder<'a> {
     /// The discovery chain of an upstream.
@@ -29,7 +28,7 @@ impl<'a> Builder<'a> {
         let mut protocol = settings.protocol.to_lowercase();
         // Drop a protocol override that equals the protocol in the config entries. An override is part of the cluster names, so
         // the clusters would otherwise be renamed briefly when the entries change.
-        if !protocol.is_empty() && protocol == self.protocol_in_chains(service) {
+        if !protocol.is_empty() && protocol == configured_protocol(service, self.view) {
             protocol.clear();
         }
 
@@ -49,13 +48,6 @@ impl<'a> Builder<'a> {
             mesh_gateway: mode.unwrap_or_default().to_owned(),
             connect_timeout: settings.connect_timeout_ms.unwrap_or_default(),
         })
-    }
-
-    fn protocol_in_chains(&self, service: &str) -> &'a str {
-        match self.view.entry::<ServiceDefaults>(service) {
-            Some(defaults) => &defaults.protocol,
-            None => self.view.only().map_or("", ProxyDefaults::protocol),
-        }
     }
 
     /// Adds a cluster for each resolver of a chain.
