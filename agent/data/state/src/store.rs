@@ -34,11 +34,13 @@ mod feature;
 mod growth;
 mod history;
 mod import;
+mod invariants;
 mod json_rows;
 mod kv;
 mod lock_delay;
 mod mesh;
 mod mesh_topology;
+mod old_formats;
 mod patch;
 mod prepared;
 mod primary;
@@ -225,8 +227,14 @@ impl Indexes {
 }
 
 impl Store {
-    /// Applies a committed command. `index` is its log index and must increase with each call.
+    /// Applies a committed command. `index` is its log index and must not decrease. Only code that prepares the data of a
+    /// stopped server may apply several commands at one index.
     pub fn apply(&mut self, index: u64, stamped: &Stamped) -> Outcome {
+        debug_assert!(
+            index >= self.last_index(),
+            "entry {index} is applied after entry {}",
+            self.last_index()
+        );
         let mut change = Change {
             index: index.saturating_add(self.tables.index_offset),
             unix_ms: stamped.unix_ms,
@@ -242,6 +250,7 @@ impl Store {
         let outcome = self.tables.apply(&mut change, &stamped.command);
         self.tables.update_virtual_ips(&mut change);
         self.tables.revisions.record(&mut change);
+        self.tables.assert_table_indexes(change.index);
         self.restored_from = change.restored_from;
 
         let is_commit = matches!(
@@ -404,9 +413,9 @@ impl Store {
         &self.tables.history.entries
     }
 
-    /// Returns a copy of the state for `snapshot save`, in a form that older releases can restore. The copy omits the server
-    /// history, the KV history and the receipts of writes. It also omits [`Store::has_session_checks`] and [`Store::primary`], which the next leader sets
-    /// again. The index offset is added to the last index.
+    /// Returns a copy of the state for `snapshot save`, without the tables that a restore ignores: the server history, the KV
+    /// history, the receipts of writes, [`Store::has_session_checks`] and [`Store::primary`]. The index offset is added to the
+    /// last index.
     #[must_use]
     pub fn without_history(&self) -> Self {
         let mut saved = self.clone();
@@ -579,7 +588,9 @@ impl Tables {
             Command::Kv(command) => {
                 let sessions = &self.sessions.rows;
                 let exists = |id: &Uuid| sessions.contains_key(id);
-                self.kv.apply(change, command, exists)
+                let outcome = self.kv.apply(change, command, exists);
+                self.assert_lock_has_session(&command.key);
+                outcome
             }
             Command::Register(command) => {
                 // A refused registration is rolled back to this clone, which is cheap.
@@ -631,12 +642,7 @@ impl Tables {
             Command::Ca(step) => self.ca.apply(change, step),
             Command::Acl(step) => self.acl.apply(change, step),
             Command::History(entry) => {
-                // A server of 0.7.0 can neither apply a write with an ID nor load a state that has an era. So once there is an
-                // era, only servers that know the newer rule apply the log.
-                let eviction = match self.writes.era {
-                    Some(_) => history::Eviction::ByKind,
-                    None => history::Eviction::Oldest,
-                };
+                let eviction = self.history_eviction();
                 self.history.add(change, entry, eviction);
                 Outcome::Done
             }
@@ -699,6 +705,11 @@ impl Tables {
                 continue;
             };
             self.kv.drop_session(change, &session);
+            debug_assert_eq!(
+                self.kv.held_by(&id),
+                0,
+                "a session that has ended holds a lock"
+            );
             self.prepared.end_session(change, &id);
             if self.session_checks {
                 let critical = self.catalog.follow_session(change, &session, false);
@@ -718,6 +729,7 @@ impl Tables {
         for id in doomed {
             self.end_session(change, &id);
         }
+        self.assert_sessions_ended(unhealthy);
     }
 
     /// Sessions that depend on one of these checks, given with their nodes.

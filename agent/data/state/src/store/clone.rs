@@ -27,10 +27,8 @@ impl Store {
     pub fn turn_into_clone(&mut self, index: u64, origin: &CloneOrigin) {
         let deregister = |node| Command::Deregister(Deregister::Node { node });
         let mut commands: Vec<_> = self.agent_nodes().into_iter().map(deregister).collect();
-        // Start a new server history only if the original had one. Otherwise release 0.1.0 could no longer read the data.
-        if !std::mem::take(&mut self.tables.history).entries.is_empty() {
-            commands.push(Command::History(self.first_entry(origin).into()));
-        }
+        commands.push(Command::History(self.first_entry(origin).into()));
+        self.tables.history = super::history::History::default();
         self.tables.cluster_id = None;
         self.tables.staging = None;
         self.tables.writes = super::writes::Writes::default();

@@ -12,6 +12,10 @@ pub(super) fn count_up<K: Ord + Clone>(counts: &mut OrdMap<K, usize>, key: K) ->
 
 /// Decrements the count of a key, and removes the key at zero. Returns whether it was removed.
 pub(super) fn count_down<K: Ord + Clone>(counts: &mut OrdMap<K, usize>, key: K) -> bool {
+    debug_assert!(
+        counts.contains_key(&key),
+        "a row is removed that was never counted"
+    );
     let Entry::Occupied(mut count) = counts.entry(key) else {
         return false;
     };

@@ -1,4 +1,4 @@
-//! Fields of a service that release 0.1.0 does not know: its locality and its named ports.
+//! Fields of a service that its row has no place for: its locality and its named ports.
 //!
 //! The layout of [`Service`] is fixed, because it is stored in logs and snapshots. So these fields are stored in the JSON text of
 //! `Connect`, which servers of every version preserve.
@@ -47,8 +47,8 @@ impl Service {
         self
     }
 
-    /// Sets the named ports, and copies the default port to [`port`](Service::port), the only port that older agents and clients
-    /// know. If `ports` is empty, that field is unchanged.
+    /// Sets the named ports, and copies the default port to [`port`](Service::port), for clients that know only a single
+    /// port. If `ports` is empty, that field is unchanged.
     #[must_use]
     pub fn with_ports(mut self, ports: &[ServicePort]) -> Self {
         if let Some(default) = ports.iter().find(|port| port.default) {
@@ -148,9 +148,9 @@ mod tests {
         }
     }
 
-    /// Compares the encoding, field by field, with that in the logs, snapshots and answers of release 0.1.0.
+    /// Compares the encoding, field by field, with the fixed layout in logs, snapshots and answers.
     #[test]
-    fn a_service_with_named_ports_has_the_layout_of_0_1_0() {
+    fn a_service_with_named_ports_keeps_the_stored_layout() {
         let web = Service {
             id: "w".into(),
             service: "web".into(),

@@ -24,8 +24,8 @@ const LEADERS_MAX: usize = 50;
 /// Maximum number of characters in each text field.
 const TEXT_CHARS_MAX: usize = 300;
 
-/// Prefix of the `evidence` field that marks a history entry as a repair. Agents up to release 0.6.0 cannot decode a new event
-/// type, so a repair is stored as a repeated [`HistoryEvent::Voter`] with this prefix.
+/// Prefix of the `evidence` field that marks a history entry as a repair. A running server cannot decode an event type that it
+/// does not know, so a repair is stored as a repeated [`HistoryEvent::Voter`] with this prefix.
 const REPAIR_MARK: &str = "repair ";
 
 /// Prefix of the `evidence` field that marks a history entry as a [`ServerRun`]. As with repairs, this avoids a new event type.

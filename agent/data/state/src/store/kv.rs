@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::command::{KvCommand, KvOp, KvWrite, Outcome, Refusal};
+use super::invariants::assert_row_indexes;
 use super::lock_delay::LockDelays;
 use super::revisions::Replaced;
 use super::session::{Behavior, Session};
@@ -206,6 +207,11 @@ impl KvTable {
             .iter()
             .filter_map(|key| self.entries.get(key))
             .collect();
+        let is_held = |entry: &KvEntry| entry.meta().session == Some(session.id);
+        debug_assert!(
+            entries.len() == keys.len() && entries.iter().all(is_held),
+            "the index of locks lists a key that the session does not hold"
+        );
         if session.behavior == Behavior::Delete {
             self.delete_entries(change, entries);
             return;
@@ -327,6 +333,9 @@ impl KvTable {
             ..KvMeta::default()
         };
         let before = existing.map_or(absent, KvEntry::meta);
+        if existing.is_some() {
+            assert_row_indexes(before.create_index, before.modify_index, change.index);
+        }
         let session = match lock {
             Lock::Keep => before.session,
             Lock::Take(session) => Some(session),
@@ -372,13 +381,15 @@ impl KvTable {
     ) {
         let mut keys = Vec::new();
         for entry in deleted {
+            let meta = entry.meta();
+            assert_row_indexes(meta.create_index, meta.modify_index, change.index);
             let key: Arc<str> = entry.key().into();
             self.entries.remove(&key);
             self.deletions.insert(Deletion {
                 key: key.clone(),
                 index: change.index,
             });
-            self.hold(&key, entry.meta().session, None);
+            self.hold(&key, meta.session, None);
             self.bytes -= bytes_of_key(&entry);
             change.replaces(|| Replaced::Key(entry.clone()));
             change.changed_topics.key(entry.row);
@@ -388,6 +399,10 @@ impl KvTable {
         if keys.is_empty() {
             return;
         }
+        debug_assert!(
+            self.entries.len() > 0 || (self.bytes == 0 && self.held.is_empty()),
+            "the last key is gone, but bytes or locks are still counted"
+        );
         self.index = change.index;
         // One command, such as an undo, can delete many times. Append in place, to avoid copying its earlier keys each time.
         let tombstone = self.tombstones.entry(change.index).or_default();
@@ -405,6 +420,10 @@ impl KvTable {
         if before == after {
             return;
         }
+        debug_assert!(
+            before.is_none_or(|id| self.held.get(&id).is_some_and(|keys| keys.contains(key))),
+            "the index of locks lacks {key:?}"
+        );
         if let Some(session) = before
             && let Some(keys) = self.held.get_mut(&session)
         {

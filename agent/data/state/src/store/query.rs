@@ -212,25 +212,25 @@ pub enum Query {
     Graph(GraphQuery),
     /// The history of the cluster's servers.
     History,
-    /// The names of the services in a [`ServiceGroup`]. The answer is an [`Answer::Services`] without tags. Release 0.2.0 does not
-    /// support this query.
+    /// The names of the services in a [`ServiceGroup`]. The answer is an [`Answer::Services`] without tags.
     ServiceGroup(ServiceGroup),
-    /// The history of keys and config entries. Release 0.3.0 does not support this query.
+    /// The history of keys and config entries.
     Revisions(Box<RevisionQuery>),
     /// One node, for the anti-entropy sync of its agent. The answer is an [`Answer::NodeInfos`]. With `node:write`, rows that the
-    /// token may not read are redacted instead of omitted. Release 0.4.0 does not support this query.
+    /// token may not read are redacted instead of omitted.
     NodeInventory {
         /// Its name; case does not matter.
         node: String,
     },
     /// The instances that a prepared query finds with its own token, as [`Answer::ServiceHealth`]. A server translates this into
-    /// other queries; the store does not answer it. Release 0.4.0 does not support this query.
+    /// other queries; the store does not answer it.
     PreparedSearch(Box<PreparedSearch>),
-    /// A page of the keys with a prefix, or their changes. Release 0.6.0 does not support this query.
+    /// A page of the keys with a prefix, or their changes.
     KvPage(Box<KvPageQuery>),
-    /// Counts over the whole catalog. Release 0.7.0 does not support this query.
+    /// Counts over the whole catalog. The previous release does not support this query.
     CatalogSummary(CatalogSummary),
-    /// The row of [`Query::PreparedQueries`] with this ID, under the same ACL rules. Release 0.7.0 does not support this query.
+    /// The row of [`Query::PreparedQueries`] with this ID, under the same ACL rules. The previous release does not support
+    /// this query.
     ListedPreparedQuery {
         /// Its ID.
         id: Uuid,

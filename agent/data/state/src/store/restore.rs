@@ -50,7 +50,7 @@ pub enum RestoreCommand {
         crc32c: u32,
     },
     /// Gives all later changes an index greater than `above`, regardless of their log index. After this command the index offset
-    /// is always non-zero. That records that the log contains a command that release 0.3.0 cannot read.
+    /// is always non-zero. That records the use of [`Feature::IndexOffset`](super::Feature::IndexOffset).
     RaiseIndexes {
         /// The index to exceed, capped at [`INDEX_MAX`].
         above: u64,

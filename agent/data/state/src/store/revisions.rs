@@ -210,7 +210,7 @@ impl Store {
             .collect()
     }
 
-    /// Whether the history has ever been enabled. If so, the log may contain commands that release 0.3.0 cannot read.
+    /// Whether the history has ever been enabled. If so, the log may contain commands of that feature.
     pub fn has_used_revisions(&self) -> bool {
         self.tables.revisions.is_used()
     }

@@ -7,6 +7,7 @@ use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use super::invariants::assert_row_indexes;
 use super::{Change, Indexes, KvEntry, Store};
 
 /// A session, as `/v1/session` shows it.
@@ -164,7 +165,14 @@ impl Sessions {
     /// Removes a session. The caller handles its keys.
     pub(super) fn remove(&mut self, change: &mut Change<'_>, id: &Uuid) -> Option<Arc<Session>> {
         let session = self.rows.remove(id)?;
+        assert_row_indexes(session.create_index, session.modify_index, change.index);
         let node = session.node.to_lowercase();
+        debug_assert!(
+            self.by_node
+                .get(node.as_str())
+                .is_some_and(|ids| ids.contains(id)),
+            "the index of sessions by node lacks {id}"
+        );
         if let Some(ids) = self.by_node.get_mut(node.as_str()) {
             ids.remove(id);
             if ids.is_empty() {

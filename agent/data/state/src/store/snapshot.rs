@@ -796,7 +796,7 @@ mod tests {
         let loaded = decoder.finish(KvTable::default()).unwrap();
         assert!(loaded.kv.tombstones == store.tables.kv.tombstones);
         drop(loaded);
-        // Servers of 0.4.0 refuse such a row.
+        // A restore refuses such a row.
         for is_refused in [true, false] {
             let mut decoder = Decoder::for_restore();
             assert_eq!(

@@ -157,7 +157,7 @@ impl Results {
     }
 
     /// Adds the result of a check operation: the entry without its value. The value still counts towards the size limit, because
-    /// release 0.1.0 returned it, and servers of all releases must refuse the same transactions.
+    /// all servers must refuse the same transactions, also when they replay an old log.
     fn push_checked(&mut self, entry: &KvEntry) -> Result<(), OpError> {
         self.bytes += entry.value().len();
         self.push(without_value(entry))
@@ -244,6 +244,7 @@ impl Tables {
             refusal @ Outcome::Error { .. } => return Err(OpError::Refused(refusal)),
             _ => {}
         }
+        self.assert_lock_has_session(key);
         if command.op.value().is_none() {
             return Ok(());
         }

@@ -72,7 +72,7 @@ pub enum VirtualIpCommand {
         addresses: Vec<String>,
     },
     /// From this index on, a service that leaves the mesh keeps its virtual IP while it has an instance, `service-defaults` or
-    /// intentions. Release 0.4.0 does not support this command.
+    /// intentions.
     Retain,
 }
 

@@ -168,6 +168,12 @@ impl Writes {
                 self.record(id, None);
             }
             WriteCommand::EndEra(ended) if ended == era => {
+                debug_assert!(
+                    self.slots
+                        .values()
+                        .all(|last| (era - 1..=era).contains(&last.era)),
+                    "a receipt is from neither era {era} nor the one before"
+                );
                 self.era = Some(era + 1);
                 let recent = self.slots.iter().filter(|(_, last)| last.era == ended);
                 self.slots = recent.map(|(key, last)| (*key, last.clone())).collect();
@@ -211,6 +217,10 @@ impl Writes {
 
         let receipts = self.slots.values().filter_map(|last| last.receipt.as_ref());
         let kept: u64 = receipts.map(|receipt| receipt.large_bytes).sum();
+        debug_assert!(
+            kept <= LARGE_OUTCOMES_BYTES_MAX,
+            "the receipts hold {kept} bytes of large outcomes"
+        );
         if kept + bytes <= LARGE_OUTCOMES_BYTES_MAX {
             return (outcome.clone(), bytes);
         }
@@ -225,6 +235,9 @@ impl Writes {
             receipt,
         };
         let replaced = self.slots.insert((id.run, id.slot), last);
-        debug_assert!(replaced.is_none_or(|replaced| replaced.sequence < id.sequence));
+        debug_assert!(
+            replaced.is_none_or(|replaced| replaced.sequence < id.sequence),
+            "a write replaces the receipt of a later write, or its own"
+        );
     }
 }

@@ -52,7 +52,7 @@ pub struct AclGrants {
 /// A token.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AclToken {
-    /// Name for users; empty for none. Release 0.1.0 has no token names, so the name is encoded separately from the row: in
+    /// Name for users; empty for none. The row's layout is fixed and has no name, so the name is encoded separately from the row: in
     /// [`AclCommand::SetNamedToken`], among the names of an [`AclAnswer`], and in a section of snapshots.
     ///
     /// [`AclCommand::SetNamedToken`]: super::AclCommand::SetNamedToken
@@ -271,7 +271,7 @@ pub struct AclMethod {
 
 impl AclMethod {
     /// The key under which `config` stores the format of token names. In the API, this setting is a separate field. It is stored
-    /// in `config` because rows must keep the layout of release 0.1.0, which has no such field.
+    /// in `config` because the row's layout is fixed and has no such field.
     pub const TOKEN_NAME_FORMAT: &str = "TokenNameFormat";
 }
 

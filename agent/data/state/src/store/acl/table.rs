@@ -118,6 +118,10 @@ impl<R: Row> Table<R> {
 
     fn remove(&mut self, index: u64, key: &R::Key) -> Option<Arc<R>> {
         let gone = self.rows.remove(key)?;
+        debug_assert!(
+            self.index <= index,
+            "an ACL table's index is above the applied index {index}"
+        );
         self.by_term.remove(gone.terms(), key);
         self.index = index;
         Some(gone)
@@ -240,8 +244,7 @@ impl Acl {
             roles: index,
             methods: index,
             rules: index,
-            // A restore lowers this value to the restore's own index, so the value changes. That matters because a leader of
-            // release 0.3.0 looks for the configured management token only after such a change.
+            // A restore lowers this value to the restore's own index.
             bootstrapped: u64::MAX,
         };
         Self::restore(Parts { state, ..parts })

@@ -110,7 +110,12 @@ impl Lookups {
             self.checks[old.status as usize] -= 1;
             self.changed.checks[old.status as usize] = index;
             if old.status != CheckStatus::Passing {
-                self.failing.remove(&key(old));
+                let removed = self.failing.remove(&key(old));
+                debug_assert!(
+                    removed.is_some(),
+                    "the failing checks lack {:?}",
+                    old.check_id
+                );
             }
             if old.check_id == SERF_HEALTH && new.is_none() {
                 self.gossip_nodes.remove(node);
@@ -126,6 +131,20 @@ impl Lookups {
                 self.gossip_nodes.insert(node.clone());
             }
         }
+        // Not an equality, because a snapshot that is being decoded may list a check twice.
+        debug_assert!(
+            self.failing.len() + self.checks_len(Some(CheckStatus::Passing))
+                <= self.checks_len(None),
+            "more checks are listed as failing than are counted"
+        );
+    }
+
+    /// Whether no instance and no check is recorded.
+    pub(super) fn is_empty(&self) -> bool {
+        self.instances + self.service_names + self.checks_len(None) == 0
+            && self.names.is_empty()
+            && self.check_names.is_empty()
+            && self.gossip_nodes.is_empty()
     }
 
     /// Sets the indexes of the last changes after all rows of a snapshot have been recorded.

@@ -11,6 +11,7 @@ use super::session_checks::SessionChecks;
 use super::{Check, CheckStatus, Node, SERF_HEALTH, Service};
 use crate::store::Change;
 use crate::store::command::{Deregister, Outcome, Refusal, Register};
+use crate::store::invariants::assert_row_indexes;
 use agent_entries::Kind;
 
 /// The catalog tables: nodes with their services and checks.
@@ -259,6 +260,9 @@ impl Catalog {
             modify_index: existing.map_or(change.index, |row| row.node.modify_index),
             ..node.clone()
         };
+        if let Some(row) = existing {
+            assert_row_indexes(row.node.create_index, row.node.modify_index, change.index);
+        }
         if existing.is_some_and(|row| *row.node == fresh) {
             return Ok(());
         }
@@ -332,6 +336,7 @@ impl Catalog {
             modify_index: existing.as_ref().map_or(change.index, |s| s.modify_index),
             ..service.clone()
         };
+        assert_row_indexes(fresh.create_index, fresh.modify_index, change.index);
         keep_virtual(existing.as_deref(), &mut fresh);
         change.mesh.extend(fresh.mesh_target().map(Arc::from));
         if existing.as_deref() == Some(&fresh) {
@@ -387,6 +392,7 @@ impl Catalog {
             modify_index: existing.map_or(change.index, |c| c.modify_index),
             ..check.clone()
         };
+        assert_row_indexes(fresh.create_index, fresh.modify_index, change.index);
         if existing.is_some_and(|existing| **existing == fresh) {
             return Ok(());
         }
@@ -448,6 +454,18 @@ impl Catalog {
         self.index.nodes_gone = change.index;
         change.changed_topics.node(name.clone());
         unhealthy.nodes.push(name.clone());
+        debug_assert!(
+            !self.nodes.is_empty() || self.has_no_derived_rows(),
+            "the last node is gone, but an index or a counter still has its rows"
+        );
+    }
+
+    fn has_no_derived_rows(&self) -> bool {
+        self.ids.is_empty()
+            && self.services.is_empty()
+            && self.mesh.is_empty()
+            && self.session_checks.is_empty()
+            && self.lookups.is_empty()
     }
 
     fn drop_service(
@@ -472,6 +490,12 @@ impl Catalog {
         for check in checks {
             self.drop_check(change, name, &check.check_id, unhealthy);
         }
+        debug_assert!(
+            self.nodes
+                .get(name)
+                .is_some_and(|row| row.checks.of(&id).is_empty()),
+            "a check has outlived its service {id:?}"
+        );
     }
 
     fn drop_check(
@@ -522,6 +546,11 @@ impl Catalog {
     pub(super) fn touch_node(&mut self, change: &mut Change<'_>, name: &Arc<str>) {
         if let Some(row) = self.nodes.get_mut(name) {
             row.index = change.index;
+            debug_assert!(
+                row.services.len() <= self.lookups.instances
+                    && row.running_proxies <= row.services.len(),
+                "the counts of instances disagree with the services of node {name:?}"
+            );
         }
         change.changed_topics.node(name.clone());
     }
@@ -613,6 +642,11 @@ fn remove_instance(
     name: &str,
     instance: &(Arc<str>, Arc<str>),
 ) -> bool {
+    debug_assert!(
+        rows.get(name)
+            .is_some_and(|row| row.instances.contains(instance)),
+        "the instances of {name:?} lack {instance:?}"
+    );
     let Some(row) = rows.get_mut(name) else {
         return false;
     };

@@ -12,7 +12,7 @@ const ORDINARY_ENTRIES: usize = 3;
 /// The rule by which a full history makes room.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::store) enum Eviction {
-    /// Drops the oldest entry, as servers up to release 0.7.0 do.
+    /// Drops the oldest entry. Only old logs need this rule: see `old_formats.rs`.
     Oldest,
     /// Takes the most frequent [`Kind`], and drops the oldest entry of the server that has the most entries of that kind. So one
     /// server's restarts evict neither outages nor the joins of other servers, even if it is removed and rejoins each time.

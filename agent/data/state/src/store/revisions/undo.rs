@@ -66,7 +66,7 @@ pub struct Undo {
 /// The command that the leader proposes for an [`Undo`].
 ///
 /// The undo command also restores ephemeral keys, so the leader proposes a transaction instead if there are any. The command
-/// itself cannot be changed, because servers of release 0.4.0 apply it too.
+/// itself cannot be changed, because entries of old logs must keep their meaning.
 #[derive(Debug, PartialEq, Eq)]
 pub enum UndoProposal {
     /// Propose the undo command itself, because no key is ephemeral.

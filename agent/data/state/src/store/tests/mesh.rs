@@ -311,7 +311,7 @@ fn virtual_ip_is_retained_while_the_service_has_an_instance_or_a_config_entry() 
     };
     f.register("n", vec![proxy("old"), instance("old")], vec![]);
     f.register("n", vec![proxy("web")], vec![]);
-    assert_eq!(f.address("old"), None, "as in the logs of 0.4.0");
+    assert_eq!(f.address("old"), None, "not retained before the command");
     assert!(!f.store.needs_retained_virtual_ips());
     f.apply(set(
         json!({"Kind": "service-defaults", "Name": "db", "Mode": "transparent"}),

@@ -98,7 +98,7 @@ fn session_check_becomes_critical_for_every_way_that_its_session_can_end() {
     assert!(f.store.tables.catalog.session_checks.is_empty());
 }
 
-/// Servers of 0.1.0 apply the same commands, and must get the same state.
+/// Replaying an old log must give the same state as before.
 #[test]
 fn checks_do_not_follow_sessions_before_the_leader_enables_the_feature() {
     let mut f = Fixture::new();
@@ -122,7 +122,7 @@ fn checks_do_not_follow_sessions_before_the_leader_enables_the_feature() {
 }
 
 #[test]
-fn saved_snapshot_omits_the_session_check_flag_so_release_0_1_0_can_restore_it() {
+fn session_check_flag_is_neither_saved_nor_reset_by_a_restore() {
     let mut f = Fixture::new();
     f.register(
         "n",

@@ -286,7 +286,7 @@ fn transaction_with_oversized_results_is_refused() {
         failed[0].what,
         "the results of the transaction are larger than 33554432 bytes"
     );
-    // Checks return no value, but the value still counts towards the limit, because servers of 0.1.0 refuse this transaction.
+    // Checks return no value, but the value still counts towards the limit, so that old logs keep their meaning.
     let check = || read("big", KvRead::CheckSession(String::new()));
     assert_eq!(f.fails(vec![check(), check()]).len(), 1);
 }
