@@ -8,6 +8,7 @@ mod check;
 mod field_error;
 pub mod form;
 mod mesh;
+mod old_formats;
 mod ports;
 mod service;
 mod shape;
@@ -164,21 +165,6 @@ impl RawDefinition {
         let normalized = normalize(value, shape::CHECK, &mut UnknownKeys::Reject)?;
         check_names(&normalized, id_fields(&normalized))?;
         Ok(Self(normalized))
-    }
-
-    /// A definition that was persisted in the normalized form.
-    pub fn persisted(mut definition: Value) -> Self {
-        ports::fit_persisted(&mut definition);
-        for field in ["connect", "proxy"] {
-            // Earlier releases persisted values of the wrong JSON type, which API clients cannot decode. Convert such values if
-            // possible; otherwise keep them unchanged.
-            if let Some(value) = definition.get_mut(field)
-                && let Ok(fitted) = mesh::with_api_names(value.clone())
-            {
-                *value = fitted;
-            }
-        }
-        Self(definition)
     }
 
     /// Separates the service from the sidecar that its `SidecarService` block requests.

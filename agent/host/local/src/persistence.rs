@@ -105,7 +105,7 @@ impl Persistence {
             services: Directory::new(env.disk.clone(), data_dir.join("services")),
             results: Directory::new(env.disk.clone(), checks.join(directory::RESULTS)),
             checks: Directory::new(env.disk.clone(), checks),
-            // The names of these directories start with a dot, because every release skips such names when it loads definitions.
+            // The names of these directories start with a dot, because such names are skipped when definitions are loaded.
             owners: Directory::new(env.disk.clone(), data_dir.join("checks/.owners")),
             exposed_ports: Directory::new(env.disk.clone(), data_dir.join("checks/.ports")),
             sidecar_ports: Directory::new(env.disk.clone(), data_dir.join("services/.ports")),
@@ -118,8 +118,7 @@ impl Persistence {
 
     /// Reads the stored definitions. Damaged files are logged and left in place, as are the check files of a damaged service.
     ///
-    /// Releases before 0.5.0 stored checks and sidecars inside their service. Such a file differs from the table, so
-    /// the next [`Persistence::store`] splits it.
+    /// A file with checks or a sidecar inside its service differs from the table, so the next [`Persistence::store`] splits it.
     ///
     /// # Errors
     /// The directory is unreadable, or descriptors or memory ran out. Continuing without these services would deregister them.

@@ -3,9 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde::Deserialize;
-use serde_json::Value;
 
-use super::shape::{self, UnknownKeys, normalize};
 use agent_state::ServicePort;
 
 /// A named port as given in a registration.
@@ -93,30 +91,6 @@ pub fn read(single: u16, ports: &[PortFields]) -> Result<Vec<ServicePort>, PortE
     }
 }
 
-/// Normalizes the named ports of a persisted definition. Release 0.1.0 ignored this field and persisted any value in it. Invalid
-/// ports are therefore dropped, so that the service itself can still be loaded.
-pub(super) fn fit_persisted(definition: &mut Value) {
-    let Some(fields) = definition.as_object_mut() else {
-        return;
-    };
-    let items = match fields.shift_remove("ports") {
-        None => return,
-        Some(Value::Array(items)) => items,
-        Some(other) => vec![other],
-    };
-    let normalized = items
-        .into_iter()
-        .map(|item| normalize(item, shape::PORT, &mut UnknownKeys::Ignore));
-    let single = fields.get("port").and_then(Value::as_u64);
-    let single = u16::try_from(single.unwrap_or(0)).unwrap_or(0);
-    if let Ok(ports) = normalized.collect::<Result<Vec<_>, _>>()
-        && let Ok(found) = serde_json::from_value::<Vec<PortFields>>(Value::Array(ports.clone()))
-        && read(single, &found).is_ok()
-    {
-        fields.insert("ports".to_owned(), Value::Array(ports));
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -177,27 +151,5 @@ mod tests {
             refusal.starts_with("Port 80 and Ports are mutually exclusive"),
             "{refusal}"
         );
-    }
-
-    #[test]
-    fn invalid_ports_persisted_by_0_1_0_are_dropped_and_the_service_is_kept() {
-        for (ports, expected) in [
-            (
-                json!([{"Name": "http", "Port": 80, "Default": true}]),
-                json!([{"name": "http", "port": 80, "default": true}]),
-            ),
-            (json!([{"Name": "http", "Port": 80}]), json!(null)),
-            (json!([{"Name": "http", "Port": "x"}]), json!(null)),
-            (json!("http"), json!(null)),
-        ] {
-            let mut definition = json!({"name": "web", "ports": ports});
-            fit_persisted(&mut definition);
-            assert_eq!(definition["ports"], expected, "{ports}");
-            assert_eq!(definition["name"], "web");
-        }
-        let ports = json!([{"Name": "http", "Port": 80, "Default": true}]);
-        let mut other = json!({"name": "web", "port": 81, "ports": ports});
-        fit_persisted(&mut other);
-        assert_eq!(other, json!({"name": "web", "port": 81}));
     }
 }

@@ -127,7 +127,7 @@ fn small_duration_without_a_unit_is_refused() {
     }
     let exact = check(json!({"Name": "c", "TTL": 1e10, "Timeout": 0})).expect("valid");
     assert_eq!(exact.kind, Kind::Ttl(Duration::from_secs(10)));
-    // A definition that an older version accepted and persisted stays valid.
+    // A persisted definition with such a number stays valid.
     let persisted = RawDefinition(json!({"name": "c", "tcp": "h:1", "interval": 10})).to_check();
     assert_eq!(persisted.expect("valid").interval, Duration::from_secs(1));
 }

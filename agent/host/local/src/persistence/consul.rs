@@ -4,6 +4,7 @@
 //! keeps its own files below [`REGISTRATIONS`].
 
 mod merge;
+mod old_formats;
 #[cfg(test)]
 mod tests;
 

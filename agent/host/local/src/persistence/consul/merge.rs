@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{
-    CHECKS, Converted, REGISTRATIONS, RESULTS, Registrations, Revision, SERVICES, check_for_consul,
-    files, modified, service_for_consul, text,
+    CHECKS, Converted, REGISTRATIONS, RESULTS, Registrations, Revision, SERVICES, files,
+    old_formats, text,
 };
 use crate::persistence::directory::{Changes, Directory};
 use agent_env::{Env, write_atomic};
@@ -24,14 +24,14 @@ pub(super) const BASELINE: &str = "consul-baseline.json";
 
 /// The revisions of Consul's files when they were last copied, by ID.
 #[derive(Default, Serialize, Deserialize)]
-struct Baseline {
-    services: BTreeMap<String, Revision>,
-    checks: BTreeMap<String, Revision>,
+pub(super) struct Baseline {
+    pub(super) services: BTreeMap<String, Revision>,
+    pub(super) checks: BTreeMap<String, Revision>,
     results: BTreeMap<String, Revision>,
 }
 
 impl Baseline {
-    fn of(consul: &Registrations, includes: impl Fn(&Revision) -> bool) -> Self {
+    pub(super) fn of(consul: &Registrations, includes: impl Fn(&Revision) -> bool) -> Self {
         let revisions = |files: &BTreeMap<String, Converted>| {
             let all = files.iter().map(|(id, file)| (id.clone(), file.revision));
             all.filter(|(_, revision)| includes(revision)).collect()
@@ -46,9 +46,9 @@ impl Baseline {
     fn load(env: &Env, data_dir: &Path, consul: &Registrations) -> io::Result<Self> {
         let path = data_dir.join(REGISTRATIONS).join(BASELINE);
         if !path.try_exists()? {
-            // A temporary file inside the directory would change the time that `infer` depends on.
+            // A temporary file inside the directory would change the time that `infer_baseline` depends on.
             let outside = data_dir.join(BASELINE);
-            Self::infer(data_dir, consul)?.write(env, &outside)?;
+            old_formats::infer_baseline(data_dir, consul)?.write(env, &outside)?;
             fs::rename(outside, &path)?;
             env.disk.sync_dir(&data_dir.join(REGISTRATIONS))?;
         }
@@ -58,33 +58,6 @@ impl Baseline {
                 path.display()
             ))
         })
-    }
-
-    /// Infers the baseline for a directory written by release 0.5.0, which did not store a baseline.
-    fn infer(data_dir: &Path, consul: &Registrations) -> io::Result<Self> {
-        let own = data_dir.join(REGISTRATIONS);
-        // This agent's directory was last modified during the copy or later, while this agent ran. So any of Consul's files that
-        // is older than the directory has been copied.
-        let copied = modified(&own)?;
-        let mut baseline = Self::of(consul, |revision| revision.modified <= copied);
-
-        // `undo` rewrites all of Consul's files. A service or check that is missing from them afterwards was deregistered.
-        if baseline.services.is_empty() && baseline.checks.is_empty() && was_given_back(data_dir)? {
-            let outdated = |(id, _)| (id, Revision::default());
-            let services = contents(&own.join(SERVICES), "Definition")?;
-            baseline.services = services
-                .iter()
-                .flat_map(service_for_consul)
-                .map(outdated)
-                .collect();
-            let checks = contents(&own.join(CHECKS), "Definition")?;
-            baseline.checks = checks
-                .iter()
-                .flat_map(check_for_consul)
-                .map(outdated)
-                .collect();
-        }
-        Ok(baseline)
     }
 
     fn write(&self, env: &Env, path: &Path) -> io::Result<()> {
@@ -215,20 +188,7 @@ fn newer_results(
         .collect()
 }
 
-/// Whether `undo` of release 0.5.0 has run. It leaves field names in lower case, or restores Consul's gossip snapshot in place of
-/// this agent's JSON snapshot.
-fn was_given_back(data_dir: &Path) -> io::Result<bool> {
-    let services = contents(&data_dir.join(SERVICES), "Service")?;
-    let gossip = fs::read(data_dir.join("serf/local.snapshot")).unwrap_or_default();
-    let is_gossip_back =
-        !gossip.starts_with(b"{") && !data_dir.join("before-takeover/local.snapshot").exists();
-    Ok(is_gossip_back
-        || services
-            .iter()
-            .any(|file| file["Service"]["id"].is_string()))
-}
-
-fn contents(directory: &Path, field: &str) -> io::Result<Vec<Value>> {
+pub(super) fn contents(directory: &Path, field: &str) -> io::Result<Vec<Value>> {
     let found = files(directory, field).map_err(io::Error::other)?;
     Ok(found.into_values().collect())
 }
