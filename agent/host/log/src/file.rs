@@ -16,10 +16,6 @@ const DEFAULT_MODE: u32 = 0o640;
 /// The file name if only a directory is configured.
 const NAME: &str = "consul.log";
 
-/// The default file name in version 0.1.0. An existing file with this name stays in use, so that its readers need no
-/// reconfiguration.
-const OLD_NAME: &str = "agent.log";
-
 /// Pause after a failed rotation, in milliseconds. The old file stays in use.
 const RETRY_MS: i64 = 60_000;
 
@@ -46,12 +42,10 @@ pub(super) struct LogFile {
 impl LogFile {
     /// Opens or creates the file, and removes rotated files beyond the retention limit. A path that ends in `/` is a directory.
     pub(super) fn open(path: &Path, rotation: LogRotation, now_ms: i64) -> Result<Self, Error> {
-        let path = if !path.as_os_str().as_bytes().ends_with(b"/") {
-            path.to_owned()
-        } else if path.join(OLD_NAME).exists() {
-            path.join(OLD_NAME)
-        } else {
+        let path = if path.as_os_str().as_bytes().ends_with(b"/") {
             path.join(NAME)
+        } else {
+            path.to_owned()
         };
         let opened = Self::open_file(path.clone(), rotation, None, now_ms);
         opened.map_err(|source| Error::OpenFile { path, source })
@@ -329,17 +323,12 @@ mod tests {
     }
 
     #[test]
-    fn log_directory_gets_consuls_file_name_unless_a_file_with_the_legacy_name_exists() {
+    fn log_directory_gets_consuls_file_name() {
         let dir = tempfile::tempdir().unwrap();
         let mut folder = dir.path().as_os_str().to_owned();
         folder.push("/");
-        let name = || {
-            let log = LogFile::open(Path::new(&folder), rotation(0, 0), 0).unwrap();
-            log.path.file_name().unwrap().to_owned()
-        };
-        assert_eq!(name(), NAME);
-        fs::write(dir.path().join(OLD_NAME), "").unwrap();
-        assert_eq!(name(), OLD_NAME);
+        let log = LogFile::open(Path::new(&folder), rotation(0, 0), 0).unwrap();
+        assert_eq!(log.path, dir.path().join(NAME));
     }
 
     #[test]
