@@ -117,7 +117,7 @@ impl ShortageError {
     }
 }
 
-/// The text is also the wire form. For disk space it consists of the detail alone, because release 0.2.0 sends only that form.
+/// The text is also the wire form. For disk space it consists of the detail alone.
 impl fmt::Display for ShortageError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.shortage {

@@ -3,10 +3,10 @@
 //! `agent/host/config/src/reload.rs` applies these keys, and a test compares that code with this list. The operator does not restart
 //! agents when only reloadable keys change.
 
-/// The paths of the reloadable keys, sorted bytewise. The path of a block covers all keys in that block.
+/// The paths of the keys that the operator treats as reloadable, sorted bytewise. The path of a block covers all keys in that
+/// block.
 ///
-/// Add a key only if every agent release that knows the key applies it on reload, because the agents of a cluster may be older
-/// than the operator.
+/// The operator hashes all other keys into a pod's revision, so a change of this list restarts the pods that set the key.
 pub const LIVE_KEYS: &[&str] = &[
     "acl.tokens.agent",
     "acl.tokens.agent_recovery",
@@ -68,13 +68,13 @@ pub const LIVE_KEYS: &[&str] = &[
     "watches",
 ];
 
-/// Whether agents of every release apply a change of this key on reload. `path` must be in lower case.
+/// Whether this key is one of [`LIVE_KEYS`]. `path` must be in lower case.
 pub fn is_live(path: &str) -> bool {
     LIVE_KEYS.binary_search(&path).is_ok()
 }
 
-/// Whether an agent of this release applies a change of this key on reload. Agents before 0.4.0 need a restart for DNS settings.
-pub fn is_live_in_this_release(path: &str) -> bool {
+/// Whether an agent applies a change of this key on reload. That holds for [`LIVE_KEYS`] and for the DNS settings.
+pub fn is_applied_on_reload(path: &str) -> bool {
     is_live(path) || matches!(path.split('.').next(), Some("dns_config" | "recursors"))
 }
 

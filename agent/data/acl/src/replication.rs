@@ -39,7 +39,7 @@ pub struct ReplicationStatus {
 
 impl ReplicationStatus {
     /// Sentinel value of `tokens` for a datacenter that resolves tokens in the primary instead of replicating them. The wire
-    /// format, which agents of release 0.1.0 decode, has no separate field for this.
+    /// format has no separate field for this.
     pub const NO_TOKENS: u64 = u64::MAX;
 
     /// Whether policies and roles are replicated, and tokens are not.

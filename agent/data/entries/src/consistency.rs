@@ -72,8 +72,7 @@ pub fn check_proposal(change: ProposedChange<'_>) -> Result<(), Error> {
             continue;
         };
         let chain = AffectedEntries::by_intentions(intentions);
-        // An older release may have allowed this chain to break. A chain that was already broken must not block changes to other
-        // services.
+        // Stored entries may already break this chain. That must not block changes to other services.
         if let Err(why) = chain.check(change.after)
             && chain.check(change.before).is_ok()
         {
@@ -245,7 +244,7 @@ impl<'a> AffectedEntries<'a> {
     }
 }
 
-/// Refuses a change that makes a chain too large. A chain that an older release let grow can be changed, but cannot grow further.
+/// Refuses a change that makes a chain too large. A chain that is too large already can be changed, but cannot grow further.
 fn check_size(service: &str, change: ProposedChange<'_>) -> Result<(), Error> {
     if chain::count_failovers(service, change.after, chain::FAILOVERS_MAX).is_err() {
         let before = chain::count_failovers(service, change.before, usize::MAX)?;

@@ -143,7 +143,7 @@ impl ConfigEntry {
                 fields.swap_remove("Name");
             }
             let (mut entry, problems) = kind.read(fields);
-            // Older releases stored some entries without today's defaults.
+            // A stored entry may lack today's defaults.
             normalize::set_defaults(&mut entry);
             let is_whole = problems == Problems::default();
             Some(Arc::new(Parsed { entry, is_whole }))

@@ -387,7 +387,7 @@ fn check_limits(layer: &Layer) -> Result<Limits, Error> {
         http_max_request_body_size: size(
             "limits.http_max_request_body_size",
             layer.limits.http_max_request_body_size,
-            // Default to at least `kv_max_value_size`, because release 0.1.0 applied that limit to all request bodies.
+            // Default to at least `kv_max_value_size`, so that raising that limit alone allows larger bodies everywhere.
             value_size.max(DEFAULT_BODY_SIZE),
         )?,
     })

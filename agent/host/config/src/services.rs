@@ -88,7 +88,7 @@ fn port(key: &str, value: Option<Number>, default: u16) -> Result<Option<u16>, E
     }
 }
 
-/// The port range for exposed checks. An empty range is only a warning, because release 0.2.0 accepted any value.
+/// The port range for exposed checks. An empty range is only a warning, because an agent that exposes no check works without one.
 pub(super) fn expose_ports(
     layer: &Layer,
     warnings: &mut Vec<String>,

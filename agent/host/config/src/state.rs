@@ -20,8 +20,8 @@ const EXCLUDED_MAX: usize = 64;
 /// The limits on the replicated state. The leader's settings apply.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct StateLimits {
-    /// The state quota. Key `limits.state_quota`. If unset, it is `Auto` for a cluster formed by release 0.4.0 or later, and
-    /// `Warn` for an older cluster.
+    /// The state quota. Key `limits.state_quota`. If unset, it is `Auto`, or `Warn` for a cluster that was formed before
+    /// that became the default.
     pub quota: Option<Quota>,
     /// Block `history`; `None` if the history is disabled. It is enabled by default only with `-dev`.
     pub history: Option<RevisionSettings>,

@@ -127,7 +127,7 @@ pub(super) fn grpc_has_certificate(layer: &Layer, auto: &AutoEncrypt) -> bool {
         || (auto.tls && layer.tls.grpc.use_auto_cert == Some(true))
 }
 
-/// The TLS settings for `ports.grpc_tls`. Invalid settings are only a warning, because release 0.2.0 accepted them.
+/// The TLS settings for `ports.grpc_tls`. Invalid settings are only a warning, because the agent's other ports work without them.
 fn grpc(layer: &Layer, auto: &AutoEncrypt, warnings: &mut Vec<String>) -> Option<TlsInterface> {
     layer.ports.grpc_tls.filter(|Number(port)| *port > 0)?;
     // As in Consul, this port falls back to the certificate of `auto_encrypt`, whatever `use_auto_cert` says.

@@ -148,7 +148,7 @@ fn leader_also_checks_chains_that_reach_the_changed_service_indirectly() {
     proposed(&mesh, defaults("other", "http")).unwrap();
     // The check at apply time still accepts the change, so old log entries keep their meaning.
     written(&mesh, defaults("db", "http")).unwrap();
-    // A chain that an older version allowed to break does not block other changes.
+    // A stored chain that is already broken does not block other changes.
     broken.push(intentions);
     let described =
         json!({"Kind": "service-defaults", "Name": "db", "Protocol": "http", "Meta": {"a": "b"}});

@@ -333,7 +333,7 @@ fn lower_case_methods_in_a_deny_permission_are_normalized() {
             .json
             .contains("DELETE")
     );
-    // Store the entry unnormalized, as an older version did.
+    // A stored entry need not be normalized.
     let mut world = World::default();
     world.http().entries.insert(super::stored(&entry).into());
     assert!(rules(&api(&world)).to_string().contains("DELETE"));

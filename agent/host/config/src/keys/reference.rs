@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use agent_types::live_keys::is_live_in_this_release;
+use agent_types::live_keys::is_applied_on_reload;
 
 use super::{ALSO_ENABLED, Effect, KEYS};
 
@@ -54,7 +54,7 @@ pub fn page() -> String {
 /// Whether a reload applies the key, or a block that contains it.
 fn is_reloadable(key: &str) -> bool {
     let mut blocks = key.match_indices('.').map(|(end, _)| &key[..end]);
-    is_live_in_this_release(key) || blocks.any(is_live_in_this_release)
+    is_applied_on_reload(key) || blocks.any(is_applied_on_reload)
 }
 
 fn describe(key: &str, effect: Effect) -> String {

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::keys::{self as table, Effect};
-use agent_types::live_keys::{LIVE_KEYS, is_live_in_this_release};
+use agent_types::live_keys::{LIVE_KEYS, is_applied_on_reload};
 
 /// The expected treatment of a key.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -531,7 +531,7 @@ fn no_reloadable_key_needs_a_restart() {
 fn keys_that_are_not_reloadable_need_a_restart() {
     fn has_live(path: &str, value: &Value) -> bool {
         let below = |(key, value): (&String, &Value)| has_live(&format!("{path}.{key}"), value);
-        is_live_in_this_release(path)
+        is_applied_on_reload(path)
             || value
                 .as_object()
                 .is_some_and(|block| block.iter().any(below))
