@@ -5,8 +5,8 @@
 //! Until the server joins a cluster or promises to, each start generates a new id, so that copies of the directory in a machine
 //! image become distinct servers.
 //!
-//! Once the server belongs to a cluster, the file has a checksum in `identity.crc32c`. The checksum is a separate file because
-//! releases up to 0.6.0 reject an identity with an unknown field.
+//! Once the server belongs to a cluster, the file has a checksum in `identity.crc32c`. A missing checksum is no
+//! damage, and is written at the next start.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -282,6 +282,10 @@ impl Identity {
         let before = self.content.lock().clone();
         let mut next = before.clone();
         edit(&mut next)?;
+        debug_assert!(
+            before.formed_cluster().is_none() || next == before,
+            "the identity of a cluster's server never changes: {next:?} after {before:?}"
+        );
         if next != before {
             save(&self.env, &self.path, &next)?;
         }

@@ -47,6 +47,7 @@ mod disk_wait;
 mod error;
 mod found;
 mod index;
+mod old_formats;
 mod read;
 mod record;
 mod replay;
@@ -207,33 +208,6 @@ impl LogStore {
         self.submit_and_wait(|_| Ok(Vec::new())).await
     }
 
-    /// Makes the log look as if a snapshot up to `upto` had just been installed: no entries, with `upto` purged and
-    /// committed. Keeps the vote, because a server must not vote twice in a term.
-    ///
-    /// For manual recovery (`peers.json`) while Raft is stopped: apply the log to the state, save a snapshot at the
-    /// last log id with the new membership, then reset the log to that id. A crash in between leaves the log unchanged,
-    /// and the recovery can be repeated. Durable on return.
-    pub async fn reset(&self, upto: LogId) -> io::Result<()> {
-        self.submit_and_wait(|index| {
-            let purged = index.state().purged;
-            if purged > Some(upto) {
-                return Err(Error::ResetBeforePurged {
-                    purged: purged.map_or(0, |id| id.index),
-                    asked: upto.index,
-                });
-            }
-            index.truncate(Some(upto));
-            index.purge(upto);
-            index.set_committed(Some(upto));
-            Ok(vec![
-                Record::Truncate(Some(upto)),
-                Record::Purge(upto),
-                Record::Committed(Some(upto)),
-            ])
-        })
-        .await
-    }
-
     /// Writes queued records and an end marker, and stops the writer. Every later call fails.
     ///
     /// On return, the directory can be opened again.
@@ -298,6 +272,11 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         let saved = self.submit_and_wait(|index| {
+            let stored = index.state().vote;
+            debug_assert!(
+                stored.is_none_or(|stored| may_replace(vote, &stored)),
+                "a vote never goes back, and a term has one candidate: {vote} after {stored:?}"
+            );
             index.set_vote(*vote);
             Ok(vec![Record::Vote(*vote)])
         });
@@ -306,6 +285,15 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         let change = |index: &mut Index| {
+            let state = index.state();
+            debug_assert!(
+                index_of(state.committed) <= index_of(committed),
+                "the commit index never goes back: {committed:?} in {state:?}"
+            );
+            debug_assert!(
+                index_of(committed) <= index_of(state.last),
+                "a committed entry is in the log: {committed:?} in {state:?}"
+            );
             index.set_committed(committed);
             Ok(vec![Record::Committed(committed)])
         };
@@ -342,6 +330,11 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> io::Result<()> {
         let change = |index: &mut Index| {
+            let state = index.state();
+            debug_assert!(
+                index_of(state.committed) <= index_of(last_log_id),
+                "a committed entry is never truncated: after {last_log_id:?} in {state:?}"
+            );
             let changed = index.truncate(last_log_id);
             Ok(Vec::from_iter(
                 changed.then_some(Record::Truncate(last_log_id)),
@@ -495,6 +488,18 @@ fn check_entries(index: &Index, entries: &[Entry]) -> Result<(), Error> {
         expected = Some(found + 1);
     }
     Ok(())
+}
+
+/// Whether `vote` may be saved after `stored`. Within a term, a vote can change only to the leader that a quorum has elected.
+fn may_replace(vote: &Vote, stored: &Vote) -> bool {
+    let is_same_term = vote.leader_id.term == stored.leader_id.term;
+    vote.leader_id.term > stored.leader_id.term
+        || (is_same_term && vote.committed)
+        || vote == stored
+}
+
+fn index_of(id: Option<LogId>) -> Option<u64> {
+    id.map(|id| id.index)
 }
 
 fn half_open(range: &impl RangeBounds<u64>) -> (u64, u64) {

@@ -110,6 +110,11 @@ async fn apply_one(
     threads: bool,
     was_slow: &mut bool,
 ) -> io::Result<(Option<ApplyResponder<TypeConfig>>, Outcome)> {
+    debug_assert_eq!(
+        entry.log_id.index,
+        applied.last.map_or(0, |last| last.index + 1),
+        "entries are applied once and in order"
+    );
     applied.last = Some(entry.log_id);
     let outcome = match entry.payload {
         EntryPayload::Blank => {
@@ -234,6 +239,13 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         meta: &SnapshotMeta,
         snapshot: Snapshot,
     ) -> io::Result<()> {
+        debug_assert!(
+            self.applied.last.map(|id| id.index) <= meta.last_log_id.map(|id| id.index),
+            "a snapshot never undoes applied entries: {:?} after {:?}",
+            meta.last_log_id,
+            self.applied.last
+        );
+
         let threads = self.snapshots.wants_threads();
         let (staged, mut store) = match snapshot.content {
             Content::Received(received) => (Some(received.staged), received.store),

@@ -40,7 +40,7 @@ pub enum Purpose {
     Snapshot = 4,
     /// Certificate requests of clients that have no certificate yet.
     Certify = 5,
-    /// One greeting of a server, and its answer. Since version 3.
+    /// One greeting of a server, and its answer.
     Greeting = 6,
 }
 

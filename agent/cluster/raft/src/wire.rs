@@ -119,7 +119,7 @@ pub(super) enum WireAppendResponse {
 pub(super) struct WireSnapshotHead {
     pub(super) vote: WireVote,
     pub(super) meta: WireSnapshotMeta,
-    /// Approximate size of the snapshot. Only servers of 0.4.0 and before read it.
+    /// Approximate size of the snapshot. The receiver ignores it, but it is part of the wire format.
     pub(super) bytes: u64,
 }
 
@@ -380,9 +380,9 @@ mod tests {
         }
     }
 
-    /// Servers of release 0.1.0 send and expect these bytes.
+    /// Servers of the previous release send and expect these bytes.
     #[test]
-    fn messages_have_the_format_of_release_0_1_0() {
+    fn messages_keep_their_wire_format() {
         let mut wire = Vec::new();
         encode_append(&append(), 0, &mut wire);
         let head: [u8; 15] = [11, 0, 0, 0, 1, 3, 7, 1, 1, 3, 4, 1, 3, 5, 2];

@@ -33,7 +33,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 struct Content {
     version: u32,
     epochs: Epochs,
-    /// CRC32C of `epochs` as compact JSON. Releases up to 0.6.0 ignore and omit it.
+    /// CRC32C of `epochs` as compact JSON. A file without a checksum is accepted.
     checksum: Option<u32>,
 }
 

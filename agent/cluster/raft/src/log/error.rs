@@ -151,14 +151,6 @@ pub enum Error {
         /// Index of the appended entry.
         found: u64,
     },
-    /// The log cannot be reset to an entry before the last purged one. Nothing was changed.
-    #[error("cannot reset the log to entry {asked}: the log is already purged up to {purged}")]
-    ResetBeforePurged {
-        /// Last purged index.
-        purged: u64,
-        /// The requested index.
-        asked: u64,
-    },
     /// An entry is too long for a record. Nothing was written.
     #[error("log entry of {bytes} bytes is longer than {max}")]
     TooLong {
@@ -227,9 +219,7 @@ impl Error {
             | Self::MissingSegment { .. }
             | Self::Outdated { .. }
             | Self::Version { .. } => io::ErrorKind::InvalidData,
-            Self::OutOfOrder { .. } | Self::ResetBeforePurged { .. } | Self::TooLong { .. } => {
-                io::ErrorKind::InvalidInput
-            }
+            Self::OutOfOrder { .. } | Self::TooLong { .. } => io::ErrorKind::InvalidInput,
             Self::Closed => io::ErrorKind::BrokenPipe,
         }
     }

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use openraft::EntryPayload;
 
+use super::index_of;
 use super::record::Record;
 use super::segment::LogState;
 use crate::codec::WireLogId;
@@ -122,8 +123,43 @@ impl Index {
         self.state.next_index()
     }
 
+    /// Asserts the invariants that hold between two changes of an open log.
+    pub(super) fn debug_assert_valid(&self) {
+        let state = &self.state;
+        debug_assert!(
+            index_of(state.purged) <= index_of(state.last),
+            "the log does not end before its last purged entry: {state:?}"
+        );
+        debug_assert_eq!(
+            self.end(),
+            state.next_index().unwrap_or(0),
+            "the locations end with the last entry"
+        );
+        debug_assert!(
+            self.cache.len() <= self.locations.len(),
+            "every cached entry has a location"
+        );
+        debug_assert!(
+            self.cache
+                .back()
+                .is_none_or(|entry| Some(entry.log_id.index) == index_of(state.last)),
+            "the cache ends with the last entry: {state:?}"
+        );
+    }
+
     /// Adds an entry that is not written yet.
     pub(super) fn push(&mut self, entry: Entry) {
+        let id = entry.log_id;
+        let last = self.state.last;
+        debug_assert!(
+            last.is_none_or(|last| last.index + 1 == id.index),
+            "indexes are contiguous: {id} after {last:?}"
+        );
+        debug_assert!(
+            last.is_none_or(|last| last.leader_id.term <= id.leader_id.term),
+            "terms never decrease: {id} after {last:?}"
+        );
+
         let location = EntryLocation::unwritten(entry.log_id.leader_id.term);
         self.push_at(entry, location);
     }

@@ -28,7 +28,7 @@ const MAGIC: [u8; 8] = *b"ccRaftWL";
 /// Bytes of a header before its body: magic, version, flags, a zero byte, length of the body, CRC32C of everything else.
 const PREFIX_BYTES: usize = 20;
 
-/// Offset of the flags in a header. Releases up to 0.6.0 write zero there, and ignore the value.
+/// Offset of the flags in a header.
 const FLAGS_OFFSET: usize = 10;
 
 /// The flag for [`Header::has_full_length`].
@@ -85,9 +85,9 @@ pub(super) struct Header {
     /// Offset at which the next segment is started, unless a single record is longer.
     pub(super) limit: u64,
     /// Whether the file had at least `limit` bytes before this header was durable, so that no crash can leave it
-    /// shorter. Releases up to 0.6.0 let the file grow on a file system that cannot reserve space.
+    /// shorter. Every new segment has this flag, and only `old_formats` interprets it.
     pub(super) has_full_length: bool,
-    /// Whether the next segment is known to exist, so that its loss can be noticed. Releases up to 0.6.0 never set this.
+    /// Whether the next segment is known to exist, so that its loss can be noticed.
     pub(super) has_successor: bool,
     /// Where the previous segment ended; `None` in the first one.
     pub(super) previous: Option<Previous>,
@@ -117,11 +117,6 @@ struct WireHeader {
 }
 
 impl Header {
-    /// Whether this was the last segment when the header was written. False for releases that do not record it.
-    pub(super) fn was_last(&self) -> bool {
-        self.has_full_length && !self.has_successor
-    }
-
     /// The header as it is on disk, padded with zeros.
     pub(super) fn encode(&self) -> Vec<u8> {
         let Self {
@@ -267,7 +262,7 @@ impl Segment {
     /// Checks that the file was not truncated. `header` is this segment's header.
     pub(super) fn check_length(&self, header: &Header) -> Result<(), Error> {
         let len = self.len()?;
-        if header.has_full_length && len < header.limit {
+        if len < header.length_min() {
             return Err(Error::Shortened {
                 path: self.path.clone(),
                 len,
@@ -293,26 +288,6 @@ impl Segment {
             offset: 0,
             source,
         })
-    }
-
-    /// Sets [`Header::has_full_length`] in a segment that an earlier release wrote. `header` is the segment's header.
-    pub(super) fn upgrade(&self, header: &mut Header) -> Result<(), Error> {
-        if self.len()? < header.limit {
-            tracing::warn!(
-                target: "raft",
-                "{} is shorter than {} bytes: an earlier release could not reserve space for it, or it was cut short",
-                self.path.display(), header.limit,
-            );
-        }
-        extend(&*self.file, header.limit).map_err(|source| Error::WriteSegment {
-            path: self.path.clone(),
-            offset: header.limit,
-            source,
-        })?;
-        self.sync()?;
-
-        header.has_full_length = true;
-        self.replace_header(header)
     }
 
     /// Rewrites the header. It fits in one sector, so a crash leaves either the old or the new header.

@@ -98,7 +98,9 @@ impl Shared {
         let mut queue = self.queue.lock();
         let checked = queue.check().and_then(|()| {
             let mut index = self.index();
-            change(&mut index).map_err(Arc::new)
+            let records = change(&mut index).map_err(Arc::new);
+            index.debug_assert_valid();
+            records
         });
         let records = match checked {
             Ok(records) => records,

@@ -150,9 +150,7 @@ impl Writer {
             // Records that a killed process wrote without a sync are now part of the log, so they must be durable before a new
             // segment refers to the end of this one.
             writer.current.segment.sync()?;
-            if !writer.header.has_full_length {
-                writer.current.segment.upgrade(&mut writer.header)?;
-            }
+            super::old_formats::upgrade(&writer.current.segment, &mut writer.header)?;
             writer.work.push_back(QueueItem::Record(Record::Mark));
             writer.step()?;
         }
@@ -338,6 +336,16 @@ impl Writer {
 
     fn encode(&mut self, record: &Record, batch: &mut Batch) {
         let start = self.buffer.len();
+        if let Record::Entry(entry) = record {
+            debug_assert!(
+                self.state
+                    .next_index()
+                    .is_none_or(|next| next == entry.log_id.index),
+                "entries reach the disk in the order of their indexes: {} in {:?}",
+                entry.log_id,
+                self.state
+            );
+        }
         record.encode(self.batch, &mut self.buffer);
         self.state.apply(record);
         batch.records += 1;
@@ -361,6 +369,12 @@ impl Writer {
 
     /// Starts a new segment.
     fn roll(&mut self) -> Result<(), Error> {
+        debug_assert_eq!(
+            self.current.segment.durable_end(),
+            self.end,
+            "a segment is synced to its end before the next one refers to that end"
+        );
+
         let number = self.current.segment.number + 1;
         let header = Header {
             nonce: self.options.nonce,

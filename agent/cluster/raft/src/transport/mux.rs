@@ -56,11 +56,10 @@ const FIRST_BUFFER_BYTES: usize = 512;
 /// Bytes of a request before its body.
 const REQUEST_HEAD: usize = 13;
 
-/// Call number of the response that asks the caller to open a new connection. Real calls start at 1, and older versions ignore
-/// this response.
+/// Call number of the response that asks the caller to open a new connection. Real calls start at 1.
 const REPLACE: u64 = 0;
 
-/// Method number of a ping, which has no body. Older releases would close the connection on any other method number.
+/// Method number of a ping, which has no body.
 pub(super) const PING_METHOD: u8 = 0;
 
 /// How long a connection that is being replaced stays open for its pending calls. Every call ends sooner, except for blocking
@@ -249,7 +248,7 @@ async fn write_loop(mut write: WriteHalf<BoxStream>, mut outgoing: mpsc::Receive
                         write_frame(&mut write, &[&number, &[method], &remaining, &item.body]).await
                     }
                 },
-                // Older versions ignore a cancellation, because it looks like a request whose deadline has passed.
+                // A cancellation has the form of a request whose deadline has passed.
                 Kind::Cancel => write_frame(&mut write, &[&number, &[0; 5]]).await,
                 Kind::Response => in_time(write_frame(&mut write, &[&number, &item.body])).await,
             };

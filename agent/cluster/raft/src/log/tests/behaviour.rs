@@ -320,28 +320,6 @@ fn files_of_purged_segments_are_reused() {
 }
 
 #[test]
-fn reset_log_continues_after_the_snapshot_and_keeps_its_vote() {
-    run(async {
-        let disk = MemoryDisk::new();
-        let mut store = open(&disk, &options(2048)).unwrap();
-        append(&mut store, entries(3, 0..30, 100)).await.unwrap();
-        store.save_vote(&Vote::new(5, 2)).await.unwrap();
-        store.reset(id(3, 20)).await.unwrap();
-        assert!(store.reset(id(3, 19)).await.is_err());
-        disk.crash(Keep::Nothing);
-        let mut store = open(&disk, &options(2048)).unwrap();
-        let state = store.get_log_state().await.unwrap();
-        assert_eq!(state.last_log_id, Some(id(3, 20)));
-        assert_eq!(state.last_purged_log_id, Some(id(3, 20)));
-        assert_eq!(store.read_committed().await.unwrap(), Some(id(3, 20)));
-        let vote = store.reader().read_vote().await.unwrap();
-        assert_eq!(vote, Some(Vote::new(5, 2)));
-        append(&mut store, entries(5, 21..22, 100)).await.unwrap();
-        assert_eq!(all(&store).await, entries(5, 21..22, 100));
-    });
-}
-
-#[test]
 fn closing_one_clone_closes_the_log_for_all() {
     run(async {
         let mut store = open(&MemoryDisk::new(), &options(2048)).unwrap();

@@ -92,7 +92,9 @@ async fn run_script(
     expected: &mut Expected,
     random: &SeededRandom,
 ) -> io::Result<()> {
-    let mut term = 1 + expected.latest().last.map_or(0, |last| last.leader_id.term);
+    let Model { vote, last, .. } = expected.latest();
+    let voted_term = vote.map_or(0, |vote| vote.leader_id.term);
+    let mut term = 1 + voted_term.max(last.map_or(0, |last| last.leader_id.term));
     for _ in 0..STEPS {
         match random.below(16) {
             0..8 => append_some(&mut store, expected, random, term).await?,
@@ -110,7 +112,8 @@ async fn run_script(
             }
             11..13 => {
                 let model = expected.latest();
-                let low = model.purged.map_or(0, |purged| purged.index);
+                // Raft never truncates a committed entry.
+                let low = model.purged.max(model.committed).map_or(0, |id| id.index);
                 let index = low + random.below(model.next_index().saturating_sub(low));
                 if let Some(after) = model.log_id(index) {
                     expected.push(|model| {
