@@ -118,8 +118,7 @@ impl<'a> Pool<'a> {
         let mut other = theirs.clusters();
         self.clusters().into_iter().find_map(|(datacenter, own)| {
             let other = other.remove(&datacenter)?;
-            // A pool of an earlier release may have several clusters in a datacenter. One shared cluster is enough to allow the
-            // merge.
+            // A pool may already have several clusters in a datacenter. One shared cluster is enough to allow the merge.
             if own.keys().any(|cluster| other.contains_key(cluster)) {
                 return None;
             }

@@ -43,8 +43,8 @@ pub(crate) const PAYLOAD_MAX: usize =
 
 /// Length of a frame's header: magic, version, kind, payload length.
 pub(crate) const FRAME_HEAD: usize = FRAME_MAGIC.len() + 1 + 1 + 4;
-/// Maximum payload of a frame in bytes. It fits about sixty thousand members, because older releases cannot compare member lists
-/// in pages and send the whole list in one frame.
+/// Maximum payload of a frame in bytes. It fits about sixty thousand members, because a joining server sends its whole member
+/// list in one frame.
 pub(crate) const FRAME_MAX: usize = 16 << 20;
 /// Maximum length of a node name in bytes: its length is one byte on the wire.
 pub(crate) const NAME_MAX: usize = 255;
@@ -253,10 +253,10 @@ pub(crate) struct Exchange {
     pub(crate) events: Vec<UserEvent>,
     /// Digest of the sender's state. In a [`FrameKind::Sync`] request, it asks for only the parts that differ.
     pub(crate) digest: Option<Digest>,
-    /// Summary of the sender's cluster, sent in a join and its response since release 0.3.0. On the wire it follows the digest,
-    /// so `digest` must be set too.
+    /// Summary of the sender's cluster, sent in a join and its response. On the wire it follows the digest, so `digest` must be
+    /// set too.
     pub(crate) summary: Option<Summary>,
-    /// Paging state, sent since release 0.4.0. On the wire it follows the summary: see [`Exchange::with_paging`].
+    /// Paging state, sent in joins and comparisons. On the wire it follows the summary: see [`Exchange::with_paging`].
     pub(crate) paging: Option<Paging>,
 }
 

@@ -1,6 +1,6 @@
 //! Probes an address to find out whether a given node still runs there (safety rule 8).
 //!
-//! The request names the probed node as its own sender, so every release refuses it at once and merges nothing. The reason for
+//! The request names the probed node as its own sender, so that node refuses it at once and merges nothing. The reason for
 //! the refusal shows whether the node is there.
 
 use std::io;
@@ -8,7 +8,6 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use foca::{Member, State};
-use futures::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
 
@@ -16,8 +15,8 @@ use super::codec::{Entry, Exchange, FrameKind};
 use super::encryption::Sealer;
 use super::identity::Identity;
 use super::record::Record;
-use super::snapshot::{self, Snapshot};
-use super::{Certificates, JoinError, RefusalKind, Settings, StartError, Status, sync};
+use super::{Certificates, JoinError, RefusalKind, Settings, StartError, Status};
+use super::{old_formats, snapshot, sync};
 use agent_env::{Env, Shortage};
 
 /// Time limit for a response after the connection was accepted.
@@ -29,10 +28,6 @@ pub(crate) const CONNECT_TIME_MIN: Duration = Duration::from_millis(200);
 
 /// How long a starting agent waits for a process at its former address that accepts connections but does not respond.
 const FROZEN_TIME_MAX: Duration = Duration::from_secs(60);
-
-/// Maximum number of members that are asked for this node's former address. That is needed if the snapshot was written by a
-/// release that does not store the address.
-const WITNESSES_MAX: usize = 3;
 
 /// The result of probing a node's address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -88,7 +83,7 @@ impl Prober<'_> {
         }
     }
 
-    /// Asks which node is at `address`, on behalf of the node `own`. Every release answers, and merges nothing.
+    /// Asks which node is at `address`, on behalf of the node `own`. The node answers, and merges nothing.
     pub(crate) async fn occupant(&self, own: &Identity, address: SocketAddr) -> Occupant {
         let request = Exchange::new(self.env.random.next_u64(), nobody(own), None, self.pool);
         match self.ask(address, FrameKind::Fetch, &request).await {
@@ -112,7 +107,7 @@ impl Prober<'_> {
     }
 
     /// Sends a request; `None` if the connection is accepted and no answer comes.
-    async fn ask(
+    pub(crate) async fn ask(
         &self,
         address: SocketAddr,
         kind: FrameKind,
@@ -139,35 +134,15 @@ impl Prober<'_> {
         timeout(ANSWER_TIME_MAX, answer).await.ok()
     }
 
-    fn request(&self, sender: &Identity, to: Uuid) -> Exchange {
+    pub(crate) fn request(&self, sender: &Identity, to: Uuid) -> Exchange {
         let instance = self.env.random.next_u64();
         Exchange::new(instance, sender.clone(), Some(to), self.pool)
-    }
-
-    /// The address at which the members of `snapshot` list the node `own`.
-    async fn address_known_to_others(
-        &self,
-        own: &Identity,
-        snapshot: &Snapshot,
-    ) -> Option<SocketAddr> {
-        let nobody = &nobody(own);
-        let witnesses = snapshot.members.iter().take(WITNESSES_MAX);
-        let states = witnesses.map(|(id, member)| async move {
-            let request = self.request(nobody, *id);
-            self.ask(member.addr, FrameKind::Sync, &request).await?.ok()
-        });
-        let states = join_all(states).await.into_iter().flatten();
-        let mut known = states
-            .flat_map(|state| state.entries)
-            .map(|entry| entry.member);
-        Some(known.find(|member| member.id().id == own.id)?.id().addr)
     }
 }
 
 /// Detects a copied data directory: checks whether this node is still running at the address where the directory was last used.
 ///
-/// Call this before starting anything else, so that a duplicate exits before it can harm other agents, including those of earlier
-/// releases.
+/// Call this before starting anything else, so that a duplicate exits before it can harm other agents.
 ///
 /// # Errors
 /// [`StartError::Duplicate`] if this node is already running there.
@@ -186,11 +161,7 @@ pub async fn check_not_running(env: &Env, settings: &Settings) -> Result<(), Sta
         connect_time: CONNECT_TIME_MIN,
     };
     let own = settings.identity(snapshot.generation);
-    let address = match snapshot.address {
-        Some(address) => Some(address),
-        None => prober.address_known_to_others(&own, &snapshot).await,
-    };
-    let Some(address) = address else {
+    let Some(address) = old_formats::former_address(&snapshot, &prober, &own).await else {
         return Ok(());
     };
 
@@ -229,7 +200,7 @@ pub async fn check_not_running(env: &Env, settings: &Settings) -> Result<(), Sta
 }
 
 /// An anonymous sender for a read-only request. Without entries, such a request changes nothing.
-fn nobody(own: &Identity) -> Identity {
+pub(crate) fn nobody(own: &Identity) -> Identity {
     Identity::new(Uuid::nil(), &own.name, own.addr, own.generation)
 }
 

@@ -60,6 +60,7 @@ mod keyring;
 mod known_servers;
 mod member_list;
 mod metadata;
+mod old_formats;
 mod pages;
 mod probes;
 mod record;

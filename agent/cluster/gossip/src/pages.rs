@@ -10,7 +10,7 @@ use uuid::Uuid;
 /// A node id, and the hash of its entry.
 pub(crate) type Hashed = (Uuid, u64);
 
-/// The paging field of a message. Releases before 0.4.0 omit it, and always receive whole lists.
+/// The paging field of a message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Paging {
     /// The sender can compare in pages.

@@ -144,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn refusals_of_earlier_releases_are_decoded() {
+    fn kind_of_a_refusal_is_decoded_from_its_text() {
         let id = Uuid::from_u128(7);
         let unverified =
             format!("node id {id} of 'a' at 127.0.0.1:1 is in use by 'a' at 127.0.0.1:1");

@@ -99,7 +99,7 @@ impl Gossip {
         let servers = self.known_servers().await;
         let members = self.ask(|reply| Command::KnownMembers { reply }).await;
         let mut members = members.unwrap_or_default();
-        // A snapshot of an earlier release does not tell which members are servers.
+        // If no member is known to be a server, any remembered member may be one.
         let are_roles_known = !servers.is_empty();
         if are_roles_known {
             members.retain(|(id, member)| {

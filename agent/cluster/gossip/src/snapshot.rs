@@ -33,27 +33,26 @@ pub(crate) struct Snapshot {
     pub(crate) left: bool,
     /// Members to contact after a restart.
     pub(crate) members: BTreeMap<Uuid, KnownMember>,
-    /// Address at which this node last ran. Release 0.2.0 does not write it.
+    /// Address at which this node last ran.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) address: Option<SocketAddr>,
-    /// The node id with which this node last ran. Since release 0.6.0.
+    /// The node id with which this node last ran.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) id: Option<Uuid>,
     /// The cluster that this node belongs to, until it leaves.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) cluster: Option<Uuid>,
-    /// The clusters that this client has left in order to join a cluster that restored their snapshot, the oldest first. Since
-    /// release 0.4.0.
+    /// The clusters that this client has left in order to join a cluster that restored their snapshot, the oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) former_clusters: Vec<Uuid>,
-    /// The known servers, no matter how long ago they failed. Since release 0.4.0.
+    /// The known servers, no matter how long ago they failed.
     #[serde(default, skip_serializing_if = "KnownServers::is_empty")]
     pub(crate) servers: KnownServers,
     /// The servers that this node knew when it left the pool, kept until it meets a server again. They are never contacted, and
-    /// are only named in the message that tells the user how to join again. Since release 0.7.0.
+    /// are only named in the message that tells the user how to join again.
     #[serde(default, skip_serializing_if = "KnownServers::is_empty")]
     pub(crate) former_servers: KnownServers,
-    /// IDs of the last user events, which other members may still be sending after a restart. Since release 0.5.0.
+    /// IDs of the last user events, which other members may still be sending after a restart.
     #[serde(default, skip_serializing_if = "VecDeque::is_empty")]
     pub(crate) events: VecDeque<Uuid>,
 }

@@ -238,9 +238,9 @@ proptest! {
     }
 }
 
-/// Members of release 0.1.0 send and expect these bytes.
+/// Members of the previous release send and expect these bytes.
 #[test]
-fn messages_have_the_format_of_release_0_1_0() {
+fn messages_keep_their_wire_format() {
     let tags = Tags::from([("dc", "dc1"), ("port", "8300")]);
     let record = Record {
         generation: 1,
@@ -388,13 +388,13 @@ fn decoding_a_mutated_exchange_frame_never_panics() {
 
 proptest! {
     #[test]
-    fn paging_field_is_appended_after_the_message_format_of_release_0_3_0(exchange in exchanges(), hashes in vec(any::<u64>(), 0..4)) {
+    fn paging_field_is_appended_to_the_message(exchange in exchanges(), hashes in vec(any::<u64>(), 0..4)) {
         let page = Page { first: Uuid::nil(), last: Uuid::max(), hashes };
         for paging in [Paging::Offer, Paging::Partial, Paging::Page(page)] {
-            let new = exchange.clone().with_paging(paging);
-            let old = Exchange { paging: None, ..new.clone() };
-            prop_assert!(new.encode().starts_with(&old.encode()));
-            prop_assert_eq!(Exchange::decode(&new.encode()), Ok(new));
+            let paged = exchange.clone().with_paging(paging);
+            let plain = Exchange { paging: None, ..paged.clone() };
+            prop_assert!(paged.encode().starts_with(&plain.encode()));
+            prop_assert_eq!(Exchange::decode(&paged.encode()), Ok(paged));
         }
     }
 }

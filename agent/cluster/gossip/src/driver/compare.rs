@@ -182,32 +182,30 @@ impl Driver {
         let own = self.digest();
         let states = theirs.states != own.states;
         let events = theirs.events != own.events;
-        let is_partial = states && request.paging.is_some() && self.has_large_list();
+        let is_partial = states && self.has_large_list();
         let response = Exchange {
             digest: Some(own),
             ..self.known_state(to, states && !is_partial, events)
         };
-        match &request.paging {
-            None => response,
-            Some(_) if is_partial => response.with_paging(Paging::Partial),
-            Some(_) => response.with_paging(Paging::Offer),
-        }
+        response.with_paging(if is_partial {
+            Paging::Partial
+        } else {
+            Paging::Offer
+        })
     }
 
     /// Handles the response to a comparison, after it has been merged. If the digests still differ, `with` lacks something, so
-    /// this node pushes its state. It also pushes to members of an older version, which send no digest.
+    /// this node pushes its state.
     pub(super) fn compared(&mut self, with: Identity, sent: Digest, response: &Exchange) {
-        let theirs = response.digest;
-        let differs = theirs.is_none_or(|theirs| theirs.states != sent.states);
-        let needs_pages = match response.paging {
-            None => false,
-            Some(Paging::Partial) => true,
-            Some(_) => differs && self.has_large_list(),
+        let Some(theirs) = response.digest else {
+            return;
         };
-        let states = differs
-            && !needs_pages
-            && theirs.is_none_or(|theirs| theirs.states != self.digest().states);
-        let events = theirs.is_none_or(|theirs| theirs.events != self.event_digest());
+
+        let differs = theirs.states != sent.states;
+        let needs_pages =
+            response.paging == Some(Paging::Partial) || (differs && self.has_large_list());
+        let states = differs && !needs_pages && theirs.states != self.digest().states;
+        let events = theirs.events != self.event_digest();
 
         if states || events {
             let rest = self.known_state(Some(with.id), states, events);

@@ -86,8 +86,8 @@ impl Driver {
 
     fn with_summary(&self, message: Exchange) -> Exchange {
         Exchange {
-            // The wire format allows a summary only after a digest, so send a placeholder. No release compares the digest in a
-            // join.
+            // The wire format allows a summary only after a digest, so send a placeholder. The digest of a join is never
+            // compared.
             digest: Some(Default::default()),
             summary: Some(self.summary()),
             ..message
@@ -101,15 +101,6 @@ impl Driver {
         let theirs = theirs.map(|member| self.entry(member.clone()));
         let entries = std::iter::once(self.own_entry()).chain(theirs).collect();
         self.exchange_with(Some(to), entries)
-    }
-
-    /// The answer to a join.
-    fn answer_to_join(&self, request: &Exchange) -> Exchange {
-        let to = Some(request.hello.identity.id);
-        match request.paging {
-            Some(_) => self.short_introduction(to),
-            None => self.introduction(to),
-        }
     }
 
     /// Message with all members and user events.
@@ -253,12 +244,9 @@ impl Driver {
         match self.admit(kind, &request) {
             Ok(true) => self.merge(kind, &request),
             Ok(false) => {}
-            // Answer anyway: a sender that supports summaries detects the same conflict from the answer, and can then report it
-            // too.
-            Err(Refusal::Foreign { .. })
-                if kind == FrameKind::Join && request.summary.is_some() =>
-            {
-                return Ok(self.answer_to_join(&request));
+            // Answer anyway: the sender detects the same conflict from the answer, and can then report it too.
+            Err(Refusal::Foreign { .. }) if kind == FrameKind::Join => {
+                return Ok(self.short_introduction(to));
             }
             Err(refusal) => {
                 if kind == FrameKind::Join {
@@ -277,7 +265,7 @@ impl Driver {
         Ok(match (kind, request.digest) {
             (FrameKind::Sync, Some(digest)) => self.differing_state(&request, digest),
             (FrameKind::Sync, None) => self.full_state(to),
-            (FrameKind::Join, _) => self.answer_to_join(&request),
+            (FrameKind::Join, _) => self.short_introduction(to),
             (FrameKind::Fetch, _) => self.own_state(to),
             _ => self.exchange_with(to, Vec::new()),
         })

@@ -105,8 +105,7 @@ impl Driver {
             return Vec::new();
         }
         let known: Vec<(Uuid, SocketAddr)> = if self.known_servers.is_empty() {
-            // Fall back to the remembered members that are not listed, because a snapshot of an earlier release does not say
-            // which members are servers.
+            // No member is known to be a server, so any remembered member that is not listed may be one.
             let members = self.known_members.iter();
             let unlisted = members.filter(|(id, _)| self.view.member(**id).is_none());
             unlisted.map(|(id, member)| (*id, member.addr)).collect()

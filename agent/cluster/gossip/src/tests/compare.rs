@@ -61,9 +61,9 @@ async fn only_the_differing_state_is_sent() {
         let same = request_state(peer, Some(digest)).await;
         assert_eq!((same.digest, same.entries.len()), (Some(digest), 0));
     }
-    // A member of an older version sends no digest and receives the full state.
-    let old = request_state(&peers[0], None).await;
-    assert_eq!((old.digest, old.entries.len()), (None, 3));
+    // A request without a digest receives the full state.
+    let full = request_state(&peers[0], None).await;
+    assert_eq!((full.digest, full.entries.len()), (None, 3));
 
     peers[0].gossip.fire(UserEvent::default()).await;
     let changed = request_state(&peers[0], Some(digest)).await;

@@ -72,14 +72,12 @@ async fn skip(time: Duration) {
 }
 
 #[tokio::test]
-async fn join_of_a_large_pool_returns_a_partial_member_list_if_the_joiner_supports_paging() {
+async fn join_of_a_large_pool_returns_a_partial_member_list() {
     let (peers, _) = faulty_pool(&NAMES, large).await;
     let new = request(&peers[1], FrameKind::Join, Vec::new(), Some(Paging::Offer)).await;
     let names = Vec::from_iter(new.entries.iter().map(|entry| &*entry.member.id().name));
     assert!(names.len() <= 3 && names.contains(&"A"), "{names:?}");
     assert_eq!(new.paging, Some(Paging::Partial));
-    let old = request(&peers[1], FrameKind::Join, Vec::new(), None).await;
-    assert_eq!((old.entries.len(), old.paging), (NAMES.len(), None));
 }
 
 #[tokio::test]
