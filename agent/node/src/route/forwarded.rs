@@ -111,14 +111,11 @@ impl Route<'_> {
         query: &Query,
         options: &ReadOptions,
     ) -> Result<Arc<Reply>, Error> {
-        let broader = match self.send_read(query, options).await {
-            Err(Error::Refused(_)) if let Some(broader) = old_servers::broader_query(query) => {
-                broader
-            }
-            result => return result.map(Arc::new),
-        };
-        let reply = Box::pin(self.send_read(&broader, options)).await?;
-        old_servers::narrowed(query, reply).map(Arc::new)
+        let result = self.send_read(query, options).await;
+        let send = |broader: Query| async move { self.send_read(&broader, options).await };
+        old_servers::retry_if_refused(query, result, send)
+            .await
+            .map(Arc::new)
     }
 
     async fn send_read(&self, query: &Query, options: &ReadOptions) -> Result<Reply, Error> {

@@ -168,14 +168,11 @@ impl<'a> Route<'a> {
         options: &ReadOptions,
         until: Instant,
     ) -> Result<Found, Error> {
-        let broader = match self.forward_read(query, options, until).await {
-            Err(Error::Refused(_)) if let Some(broader) = old_servers::broader_query(query) => {
-                broader
-            }
-            result => return Ok(Arc::new(result?).into()),
-        };
-        let reply = Box::pin(self.forward_read(&broader, options, until)).await?;
-        Ok(Arc::new(old_servers::narrowed(query, reply)?).into())
+        let result = self.forward_read(query, options, until).await;
+        let send =
+            |broader: Query| async move { self.forward_read(&broader, options, until).await };
+        let reply = old_servers::retry_if_refused(query, result, send).await?;
+        Ok(Arc::new(reply).into())
     }
 
     /// Forwards a read to another server, which waits for a change until `until`.
