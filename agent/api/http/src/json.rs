@@ -170,11 +170,11 @@ pub(super) fn value(body: &[u8]) -> Result<Value, DecodeError> {
     // Clients send files as they are. Some editors begin one with a byte-order mark, and PowerShell writes UTF-16.
     let decoded;
     let body = match body {
-        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => {
+        [0xef, 0xbb, 0xbf, ..] | [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => {
             decoded = text_file::decode(body.to_vec())?;
             decoded.as_bytes()
         }
-        _ => body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(body),
+        _ => body,
     };
     if body.trim_ascii().is_empty() {
         return Err(DecodeError::Empty);

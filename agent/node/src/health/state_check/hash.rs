@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use data_encoding::HEXLOWER;
 use ring::digest::{Context, SHA256};
 
 use agent_rpc::StateHash;
@@ -35,9 +36,7 @@ pub(super) fn of(store: &Store) -> StateHash {
 pub(super) fn summary(hash: &StateHash) -> String {
     let mut context = Context::new(&SHA256);
     hash.tables.values().for_each(|table| context.update(table));
-    let digest = context.finish();
-    let bytes = digest.as_ref()[..8].iter();
-    bytes.map(|byte| format!("{byte:02x}")).collect()
+    HEXLOWER.encode(&context.finish().as_ref()[..8])
 }
 
 /// The names of the tables that differ between the states. If the ACL table differs, only it is returned, because its hash is

@@ -12,6 +12,7 @@ use crate::error::Error;
 use crate::request::Request;
 use crate::response::Response;
 use agent_acl::{Access, Resource};
+use agent_env::text_file;
 use agent_types::document;
 
 pub(crate) const ENDPOINTS: &[Endpoint] =
@@ -43,9 +44,9 @@ async fn syntax(context: &Context, request: &Request) -> Result<Response, Error>
     let limit = context.settings().kv_max_value_size;
     let body = request.body(limit, Some("kv_max_value_size")).await?;
     agent_env::move_to_pool().await;
-    let text = std::str::from_utf8(&body);
+    let text = text_file::decode(body.to_vec());
     let text = text.map_err(|_| Error::bad_request("The value is not UTF-8 text"))?;
-    let error = check(text.strip_prefix('\u{feff}').unwrap_or(text)).err();
+    let error = check(&text).err();
     Ok(context.json(&request.params, &error))
 }
 
