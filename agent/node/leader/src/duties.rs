@@ -31,7 +31,7 @@ use agent_env::Env;
 use agent_gossip::{self, Event, Gossip, Member};
 use agent_raft::SharedStore;
 use agent_raft::{self, Consensus, Status};
-use agent_state::{Autopilot, Command, ConfigEntry, Feature, Outcome, Stamped};
+use agent_state::{Autopilot, Command, ConfigEntry, Outcome, Stamped};
 use agent_takeover::awaited::is_awaited;
 use server_change::ServerChange;
 
@@ -426,8 +426,6 @@ impl Duties {
                 Task::InitialState => self.write_initial_state(cluster, state).await,
                 // A history write must not delay the completion of a configuration change.
                 Task::History if !status.membership_committed || status.joint => Ok(false),
-                // Some server lacks the feature, so the entry would be refused and lost.
-                Task::History if !self.features.supports(Feature::History) => Ok(false),
                 Task::History => self.write_history(state).await,
                 Task::InitialToken => self.create_initial_token(state).await,
                 Task::Mesh => self.reconcile_mesh(cluster, state).await,

@@ -52,15 +52,10 @@ impl FeatureGate {
         }
     }
 
-    /// Whether all servers have a feature. Tasks check this first, so that their commands are not refused.
-    pub fn supports(&self, feature: Feature) -> bool {
-        !self.0.load().contains(&feature)
-    }
-
     /// Whether the log may use a feature. If the state already uses the feature, an older server cannot read it anyway and must
     /// not block the others.
     pub fn allows(&self, store: &Store, feature: Feature) -> bool {
-        self.supports(feature) || store.uses(feature)
+        !self.0.load().contains(&feature) || store.uses(feature)
     }
 
     /// Checks that all servers support an encoded command. Call this before every

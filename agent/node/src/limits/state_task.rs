@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 use crate::{Caller, Route, Router, Scope, Server};
 use agent_raft::RaftId;
 use agent_rpc::{ServerLimits, call};
-use agent_state::{Command, Feature, RevisionCommand, RevisionSettings};
+use agent_state::{Command, RevisionCommand, RevisionSettings};
 
 /// Interval between rounds of this task. The shorter `WAITING_INTERVAL` applies while a change of the history settings waits for
 /// other servers.
@@ -139,7 +139,6 @@ async fn follow_history(server: &Server, others: &Others) -> bool {
     let current = store.revision_settings();
     let mut peers = status.peers.iter().filter(|(id, _)| **id != status.id);
     let may_change = match (&wanted, current) {
-        (Some(_), None) => server.leader.features.supports(Feature::Revisions),
         // Disable the history only if all servers agree, so that one misconfigured server cannot delete it as the leader.
         (None, Some(_)) => {
             peers.all(|(id, _)| others.get(id).is_some_and(|limits| !limits.has_history))

@@ -17,8 +17,8 @@ use agent_gossip::{Member, Status};
 use agent_rpc::ReplicationProblem;
 use agent_state::queries::{self, AclRow, AclRows, FromAnswer, TypedQuery};
 use agent_state::{
-    ANONYMOUS_ACCESSOR, AclToken, Command, ConfigEntry, Feature, GLOBAL_MANAGEMENT,
-    GLOBAL_READ_ONLY, PrimaryLineage, Store, TokenFilter,
+    ANONYMOUS_ACCESSOR, AclToken, Command, ConfigEntry, GLOBAL_MANAGEMENT, GLOBAL_READ_ONLY,
+    PrimaryLineage, Store, TokenFilter,
 };
 
 /// Maximum number of cluster IDs in the primary's lineage. Each rebuild of the primary adds one.
@@ -52,7 +52,7 @@ impl VerifiedPrimary {
                 false
             }
             Some(_) => true,
-            // Data from 0.4.0 and restored snapshots have no record of the primary, so compare the data itself.
+            // Without a record of the primary, as after the restore of a snapshot, compare the data itself.
             None => match has_other_data(route, server, &store).await? {
                 Some(is_other) => is_other,
                 // The replication token cannot read the primary's data. Record nothing, so that the comparison is repeated once
@@ -64,11 +64,7 @@ impl VerifiedPrimary {
         if is_new && has_replicated_data(route, &store) {
             return Err(ReplicationProblem::NewPrimary(member.addr));
         }
-        let is_supported = server.leader.features.supports(Feature::Primary);
-        if store
-            .primary()
-            .map_or(is_supported, |known| *known != found)
-        {
+        if store.primary().is_none_or(|known| *known != found) {
             let command = Command::SetPrimary(Box::new(found));
             server.commit_own(command, None, deadline).await?;
         }

@@ -10,8 +10,8 @@ use super::{Duties, LeadershipState};
 use crate::backoff::Subject;
 use agent_ca as ca;
 use agent_state::{
-    AclCommand, CaCommand, Command, ConfigEntry, ConfigEntryCommand, Feature, Outcome,
-    PrimaryLineage, VirtualIpCommand,
+    AclCommand, CaCommand, Command, ConfigEntry, ConfigEntryCommand, Outcome, PrimaryLineage,
+    VirtualIpCommand,
 };
 
 /// Interval of the search for transparent proxies, which reads the whole catalog.
@@ -51,7 +51,6 @@ impl Duties {
         if !self.is_secondary
             && !self.connect.enabled
             && self.shared.load().primary().is_none()
-            && self.features.supports(Feature::Primary)
             && !state.backoff.is_paused(&Subject::ClusterId, now)
         {
             let command = Command::SetPrimary(Box::new(PrimaryLineage {
@@ -117,9 +116,7 @@ impl Duties {
 
         if now >= state.proxy_search_at {
             state.proxy_search_at = now + PROXY_SEARCH_INTERVAL;
-            let is_supported = self.features.supports(Feature::RetainedIps);
-            // Enabled only on demand, because servers of 0.4.0 cannot read the state afterwards.
-            if self.shared.load().needs_retained_virtual_ips() && is_supported {
+            if self.shared.load().needs_retained_virtual_ips() {
                 let command = Command::Virtual(VirtualIpCommand::Retain);
                 self.propose(Subject::VirtualIps, command, state).await?;
                 return Ok(true);
@@ -155,8 +152,6 @@ impl Duties {
     }
 
     /// Enables session checks, whose status depends on a session, once such a check exists. Returns whether it tried to.
-    ///
-    /// This is not done earlier, because servers of 0.1.0 cannot read the state afterwards.
     pub(super) async fn begin_session_checks(
         &self,
         state: &mut LeadershipState,
