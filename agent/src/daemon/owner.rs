@@ -12,8 +12,7 @@ use agent_data_dir::{self as data_dir, OWNER, clone::Role};
 use agent_env::{Env, write_atomic};
 pub(super) use agent_node::pod::of_pod;
 
-/// File in a configuration directory that confirms a move. It contains the former owner, a space, and the new owner. This is not
-/// a configuration key because 0.2.0 agents would reject the key, and they can be moved without an upgrade.
+/// File in a configuration directory that confirms a move. It contains the former owner, a space, and the new owner.
 const MOVED: &str = "moved";
 
 /// Applies the `raft_clone` block, unless the data already belongs to the cluster that the block names.

@@ -112,8 +112,7 @@ fn for_token(
     }
 
     let mut is_due = has_raft(data_dir);
-    // Also look for a directory that was already moved with this token. The marker file is missing after a crash, or after a move
-    // by release 0.4.0.
+    // Also look for a directory that was already moved with this token. The marker file may be missing after a crash.
     for entry in fs::read_dir(data_dir)? {
         is_due &= !entry?.file_name().to_string_lossy().starts_with(&moved);
     }

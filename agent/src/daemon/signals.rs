@@ -8,8 +8,7 @@ use tokio::sync::mpsc;
 
 use agent_config::Config;
 
-/// Environment variable that sets how long the agent keeps serving after SIGTERM. It is not a configuration key because older
-/// agents would reject the key.
+/// Environment variable that sets how long the agent keeps serving after SIGTERM.
 const SHUTDOWN_DELAY: &str = "AGENT_SHUTDOWN_DELAY";
 
 /// The handled signals.

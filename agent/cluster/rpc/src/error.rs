@@ -1,6 +1,6 @@
 //! Errors of requests between agents.
 //!
-//! Agents of 0.4.0 have no variant for some causes, so those causes are sent as text only. This file parses that text, so its
+//! The wire format has no variant for some causes, so those causes are sent as text only. This file parses that text, so its
 //! string constants are part of the protocol.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn error_texts_of_release_0_4_0_are_decoded_to_typed_errors() {
+    fn error_texts_are_decoded_to_typed_errors() {
         let refused = 6;
         let denied = 12;
         let decode = |variant: u8, text: &str| {

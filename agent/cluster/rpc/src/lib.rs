@@ -63,11 +63,11 @@ const SMALL_RESPONSE_BYTES_MAX: usize = 64 << 10;
 /// not know.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mark {
-    /// A server in the receiver's datacenter has already counted the request and applied the per-client limits. Since 0.4.0.
+    /// A server in the receiver's datacenter has already counted the request and applied the per-client limits.
     Counted = 1,
-    /// The sending agent makes the request for itself, so no rate limit applies. Since 0.5.0.
+    /// The sending agent makes the request for itself, so no rate limit applies.
     Unlimited = 2,
-    /// Both `Counted` and `Unlimited`. Since 0.5.0.
+    /// Both `Counted` and `Unlimited`.
     CountedUnlimited = 3,
 }
 
@@ -170,7 +170,7 @@ pub enum Request {
         /// The step.
         request: StateRequest,
     },
-    /// Returns this server's local status, which needs no leader. Only for servers with the gossip tag `release`.
+    /// Returns this server's local status, which needs no leader.
     Status {
         /// Whether to include catalog counts. The request needs a token only if this is set, and a server without data cannot
         /// resolve a token.
@@ -200,7 +200,7 @@ pub enum Request {
     },
     /// Returns the receiver's memory limit. The leader computes the state quota from it.
     ServerLimits,
-    /// Returns the replication errors of a secondary datacenter. Answered by a leader with the gossip tag `ft_primary`.
+    /// Returns the replication errors of a secondary datacenter. Answered by the leader.
     ReplicationProblems,
     /// Returns the servers that do not respond to Raft's messages. Answered by the leader.
     SilentServers,
@@ -213,7 +213,7 @@ pub enum Request {
         /// The read.
         request: Box<Request>,
     },
-    /// Returns the totals of requests and commits. Servers up to 0.6.0 refuse it.
+    /// Returns the totals of requests and commits.
     Activity {
         /// Whether the receiver adds the totals of the other servers.
         all_servers: bool,
@@ -562,9 +562,9 @@ mod tests {
     use super::*;
     use agent_state::{Command, KvCommand, KvOp, KvWrite};
 
-    /// Agents of release 0.1.0 send and expect these bytes.
+    /// Agents of the previous release send and expect these bytes.
     #[test]
-    fn messages_have_the_format_of_release_0_1_0() {
+    fn messages_keep_their_wire_format() {
         let write = KvWrite {
             value: "v".into(),
             flags: 7,

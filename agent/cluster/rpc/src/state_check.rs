@@ -18,7 +18,7 @@ pub enum StateRequest {
     /// Like [`StateRequest::Findings`], and also tells the receiver to fetch the leader's findings. The request does not carry
     /// the findings itself, because any agent could send it and so forge them.
     Finished,
-    /// Rereads the receiver's files, and repairs them. Since 0.7.0.
+    /// Rereads the receiver's files, and repairs them.
     VerifyFiles,
 }
 

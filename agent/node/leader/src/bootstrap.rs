@@ -196,8 +196,7 @@ fn conflicting_flag(server: &Member, expected: u32) -> Option<String> {
 
 /// The sort key for choosing the initial voters, so that all servers agree on them. The first server in this order is the
 /// initiator, which forms the cluster. Servers with `-bootstrap-expect` sort first, and ties are broken by node id. The flag has
-/// priority because only a server with it can be the initiator, and because servers of release 0.6.0 or older refuse to join a
-/// new cluster as an initial voter without it.
+/// priority because only a server with it can be the initiator.
 pub(crate) fn formation_order(server: &Member) -> (bool, Uuid) {
     (!server.tags.contains_key("expect"), server.id)
 }

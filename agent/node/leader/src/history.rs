@@ -20,8 +20,7 @@ use agent_state::{HistoryEntry, HistoryEvent, Outage, Query, Store};
 use agent_types::repair::{REPAIR_TAG, Repair};
 pub(super) use outages::OutageDetector;
 
-/// Maximum number of entries that wait to be written. Unless older servers block the feature, an entry waits only a few
-/// milliseconds.
+/// Maximum number of entries that wait to be written. An entry usually waits only a few milliseconds.
 const PENDING_MAX: usize = 100;
 
 /// Maximum age of a repair that is still added to the history. A server announces its last repair until it restarts. Without this
@@ -96,8 +95,8 @@ impl HistoryRecorder {
         }
         let mut outage = self.outage.take();
         let written = store.history();
-        // Only a cluster's first leader, which writes the cluster ID, starts a history. In a cluster of an older release, the
-        // first entry would prevent a downgrade to that release.
+        // Only a cluster's first leader, which writes the cluster ID, starts a history. A later leader cannot know how the
+        // cluster was formed.
         if written.is_empty() && store.changed_index(&Query::ClusterId) <= began_at {
             self.pending.clear();
             self.reasons.clear();

@@ -40,7 +40,7 @@ const LARGEST_AGE_MAX: Duration = Duration::from_secs(2);
 const EXPANSION: u64 = 10;
 
 /// Derives the ID of a new cluster from a random UUID. The ID is a version 8 UUID, which marks a cluster that enforces the quota
-/// by default. Earlier releases create version 4 IDs, but also accept version 8.
+/// by default. A cluster with a version 4 ID does not.
 pub(crate) fn new_cluster_id(random: Uuid) -> Uuid {
     uuid::Builder::from_custom_bytes(random.into_bytes()).into_uuid()
 }

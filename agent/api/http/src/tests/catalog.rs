@@ -110,7 +110,7 @@ async fn deregistering_removes_the_service_the_check_or_the_node() {
         .is(200, "true");
     bench.get("/v1/catalog/nodes").await.is(200, "[]");
 
-    // A node name that older versions accepted can still be deregistered.
+    // A node name that a registration would refuse can still be deregistered.
     let register = agent_state::Register {
         node: agent_state::Node {
             node: "n\n".into(),

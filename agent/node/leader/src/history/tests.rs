@@ -262,10 +262,10 @@ fn changes_are_recorded_when_they_are_committed() {
     assert_eq!(leader.write(), ["s2 joined"]);
 }
 
-/// The first history entry would prevent a downgrade to the release that formed the cluster.
+/// A later leader cannot know how the cluster was formed.
 #[test]
 fn a_cluster_that_was_formed_without_a_history_never_gets_one() {
-    // An older release formed the cluster, so it already has its id when this leadership begins.
+    // The cluster already has its id when this leadership begins.
     let mut leader = Leader::of_new_cluster(&[1], true);
     leader.apply(Command::SetClusterId(CLUSTER));
     assert_eq!(leader.write(), [""; 0]);
@@ -347,7 +347,7 @@ fn stopped_server_is_recorded_as_failed_only_after_the_restart_window() {
     assert_eq!(leader.write_runs(), ["s2 has not returned after its stop"]);
 }
 
-/// A leader of 0.6.0 reads an entry about a run as "is a voter", and would then never record the promotion.
+/// An entry about a run is stored as a `Voter` event, which would hide the promotion.
 #[test]
 fn version_of_a_learner_is_recorded_only_after_its_promotion() {
     let mut leader = Leader::with_cluster_id(&[1], true);

@@ -37,7 +37,7 @@ impl Position {
 }
 
 /// The index above which the cluster must continue after a restore. Returns `None` if the cluster is already above every index
-/// that clients can have seen. No index offset is then applied, so a downgrade to a release without offsets stays possible.
+/// that clients can have seen.
 pub(super) fn index_floor(snapshot: &Position, own: &Position) -> Option<u64> {
     // Restoring the cluster's own snapshot needs no offset, unless the cluster was rolled back to a lower index than the
     // snapshot's.

@@ -219,7 +219,7 @@ function bootstrapOf(events) {
 function restartsOf(events) {
   return events.flatMap((event, from) => {
     const before = previousRun(events, from);
-    // Servers of 0.6.0 do not announce their stop.
+    // A change of the release shows a restart even if no stop was recorded.
     if (event.Event === "running" && before?.Event === "running" && before.Release !== event.Release) {
       return [{ node: event.Node, from, to: from, upgrade: event.Release || undefined }];
     }
