@@ -1,5 +1,7 @@
 //! Signature Version 4 for the POST requests to EC2 and ECS. Pure.
 
+use std::time::SystemTime;
+
 use aws_sigv4::http_request::{self, SignableBody, SignableRequest, SigningError, SigningSettings};
 use aws_sigv4::sign::v4::SigningParams;
 use jiff::Timestamp;
@@ -27,11 +29,12 @@ pub(super) fn sign_post(
     let keys =
         aws_credential_types::Credentials::new(keys.key(), keys.secret(), token, None, "agent");
     let identity = keys.into();
+    let time = SystemTime::try_from(scope.time).expect("the system's clock gave this time");
     let parameters = SigningParams::builder()
         .identity(&identity)
         .name(scope.service)
         .region(scope.region)
-        .time(scope.time.into())
+        .time(time)
         .settings(SigningSettings::default())
         .build()
         .expect("all required parameters are set");
