@@ -1,7 +1,9 @@
 //! Checks that an agent with a given configuration would start on this machine, without starting it.
 //!
 //! `agent validate` and the rehearsal of a takeover run these checks. They are not part of `agent-config`, because they also load
-//! the certificates and the definitions of services. The crate may use the groups up to `host`.
+//! the certificates and the definitions of services.
+//!
+//! May use the group `host` and those below it: `cluster`, `data`, `client`, `base`.
 
 mod host;
 

@@ -5,7 +5,9 @@
 //! [`back()`] return to Consul. [`save`] and [`undo`] are for a swap by hand. Each step returns its closing message for the user.
 //!
 //! The steps control Consul's systemd unit, and coordinate through Consul's KV store. What the new agent does when it starts is in
-//! `agent-takeover`. The crate may use the groups up to `from-consul`.
+//! `agent-takeover`.
+//!
+//! May use the group `from-consul` and those below it: `host`, `cluster`, `data`, `client`, `base`.
 
 mod arm;
 mod back;
