@@ -93,7 +93,6 @@ pub fn read(single: u16, ports: &[PortFields]) -> Result<Vec<ServicePort>, PortE
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
 
     use super::*;
 
