@@ -21,6 +21,7 @@ mod scheduler;
 mod security;
 mod services;
 mod volumes;
+#[allow(dead_code, reason = "only the target `lifecycle` runs watches")]
 pub(crate) mod watches;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
