@@ -13,15 +13,15 @@ use futures::FutureExt as _;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc};
 
-use agent_config::{self, Config, Machine, Options};
+use agent_config::{self as config, Config, Machine, Options};
 use agent_data_dir as data_dir;
 use agent_dns as dns;
 use agent_env::{
     Env, EventLoop, MonitoredDisk, RealDisk, RuntimeThread, Threads, startup, text_file,
 };
 use agent_http as http;
-use agent_log::{self, Log};
-use agent_node::{self, Node, Phase};
+use agent_log::{self as log, Log};
+use agent_node::{self as node, Node, Phase};
 use agent_takeover as takeover;
 
 mod api;

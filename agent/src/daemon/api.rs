@@ -24,7 +24,7 @@ use agent_dns as dns;
 use agent_env::connection_limit::{LimitedListener, Protocol, refuse};
 use agent_env::{Env, Listener};
 use agent_grpc as grpc;
-use agent_http::{self, Build, InProcess, Parts, Process, Server};
+use agent_http::{self as http, Build, InProcess, Parts, Process, Server};
 use agent_log::audit::AuditLog;
 use agent_log::{Log, Monitor};
 use agent_node::Node;

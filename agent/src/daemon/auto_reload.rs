@@ -9,7 +9,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::reload::Reloader;
 use agent_client::tls::files::files_of;
-use agent_config;
+use agent_config as config;
 
 /// How often the files are read.
 const INTERVAL: Duration = Duration::from_secs(2);

@@ -7,7 +7,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::reload::Reloader;
 use super::signals::{Action, Signal, decide};
-use agent_node;
+use agent_node as node;
 
 /// How a node ended without a signal.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -4,7 +4,7 @@ use agent_env::startup::permission_remedy;
 
 use super::{Error, StartError};
 use agent_config::HttpAddress;
-use agent_node;
+use agent_node as node;
 
 const PORT_REMEDY: &str = "A port below 1024 needs the capability CAP_NET_BIND_SERVICE: in the consul image, \
     set CONSUL_ALLOW_PRIVILEGED_PORTS and omit --user.";

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use super::Options;
 use super::service_manager::ServiceManager;
 use super::watches::Watches;
-use agent_config::{self, Bootstrap, Config, Loaded, Machine};
+use agent_config::{self as config, Bootstrap, Config, Loaded, Machine};
 use agent_dns as dns;
 use agent_log::Log;
 use agent_node::{Node, ReloadError};

@@ -16,7 +16,7 @@ use super::{Options, PidFile, TemporaryDataDir, load};
 use agent_cli::agent;
 use agent_config::{Config, Machine};
 use agent_log::Log;
-use agent_node;
+use agent_node as node;
 
 /// Upper bound for a hanging test. No result depends on it.
 const HANG: Duration = Duration::from_secs(60);

@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_config::{self, Config, FlagSettings, Format, Machine, SourceFile};
+use agent_config::{self as config, Config, FlagSettings, Format, Machine, SourceFile};
 use agent_env::{BoxStream, Datagrams, Env, Listener, MemoryDisk, Net, RealNet};
 use agent_gossip::hollow::HollowPool;
 use agent_gossip::{Encryption, Settings, Tags};

@@ -8,9 +8,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_config::{self, Config, FlagSettings, Format, Machine, SourceFile};
+use agent_config::{self as config, Config, FlagSettings, Format, Machine, SourceFile};
 use agent_env::{Env, MemoryDisk, Random as _, SeededRandom, simulate_sync_delay};
-use agent_node::{self, Node, Phase};
+use agent_node::{self as node, Node, Phase};
 use agent_raft::Inspector;
 use agent_state::KvEntry;
 use tokio::runtime::Handle;

@@ -16,7 +16,7 @@ use agent_entries::gateways::GatewayService;
 use agent_entries::name::fold;
 use agent_env::{Env, Random as _, SeededRandom};
 use agent_node::Node;
-use agent_rpc;
+use agent_rpc as rpc;
 use agent_state::ServiceHealth;
 use agent_state::queries::{self, AddressOwners, TypedQuery};
 use agent_types::Secret;

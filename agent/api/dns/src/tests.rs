@@ -17,7 +17,7 @@ use super::server::{Transport, read};
 use super::*;
 use agent_config::testing::load_text;
 use agent_env::Env;
-use agent_metrics::{self, Metrics};
+use agent_metrics::{self as metrics, Metrics};
 use agent_node::Node;
 use agent_rpc::ReadOptions;
 use agent_state::{

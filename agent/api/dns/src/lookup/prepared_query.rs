@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use super::{Lookup, Reader};
 use crate::answer::{Content, RecordBuilder};
 use agent_node::prepared::{self, Authority, Outcome, near};
-use agent_rpc::{self, Reply};
+use agent_rpc::{self as rpc, Reply};
 use agent_state::Query;
 use agent_types::Secret;
 

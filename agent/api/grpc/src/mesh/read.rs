@@ -9,7 +9,7 @@ use tokio::time::sleep;
 
 use super::prepared_query::Execution;
 use agent_acl::{Access, ResolvedToken, Resource};
-use agent_ca::{self, spiffe};
+use agent_ca::{self as ca, spiffe};
 use agent_entries::Kind;
 use agent_entries::chain::Chain;
 use agent_entries::intentions::End;

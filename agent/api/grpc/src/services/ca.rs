@@ -10,7 +10,7 @@ use tonic::Status;
 
 use super::watch;
 use crate::call::Messages;
-use agent_ca::{self, spiffe};
+use agent_ca::{self as ca, spiffe};
 use agent_node::{Error, Node};
 use agent_state::{CaRoot, CaRoots, queries};
 
