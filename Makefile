@@ -181,7 +181,7 @@ ifndef SEED
 	$(CARGO) build $(PROGRAMS) $(CHECKED)
 	ROUNDS=$(ROUNDS) $(CARGO) test --workspace --locked $(CHECKED) --test chaos
 	ROUNDS=$(LONG_ROUNDS) FAULT_SECONDS=60 $(CARGO) test --workspace --locked $(CHECKED) --test chaos
-	SEEDS=$(SEEDS) $(CARGO) test --locked --profile soak -p operator --test in_memory -- --include-ignored simulation a_fault_in_any_request
+	SEEDS=$(SEEDS) $(CARGO) test --locked --profile soak -p operator --test in_memory --test lifecycle -- --include-ignored simulation a_fault_in_any_request
 	SEEDS=$(SEEDS) $(CARGO) test --workspace --locked $(CHECKED) --test mesh random_changes
 	SEEDS=$(SEEDS) $(CARGO) test --workspace --locked $(CHECKED) --test access
 	$(MAKE) --no-print-directory old-bugs

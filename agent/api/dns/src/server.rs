@@ -99,9 +99,7 @@ pub async fn bind(net: &dyn Net, addresses: &[SocketAddr]) -> Result<Bound, Bind
 /// The transport of a query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Transport {
-    /// A datagram, whose size is limited.
     /// A datagram.
-    /// A stream, such as TCP or gRPC.
     Udp,
     /// A connection.
     Tcp,
