@@ -8,10 +8,9 @@ use serde_json::Value;
 use super::api::{ApiFlags, ServerFlags};
 use super::ignored::{self, Rule};
 use super::{CommandResult, Failure, Io, Line, flags};
-use agent_client::{Client, KvChanges, KvPosition};
-use agent_config::watch::{RETRY, RETRY_MAX, Seen, TIME_MAX, Target, Watched, state_warning};
-use agent_env::{Backoff, OsRandom};
+use agent_config::watch::{TIME_MAX, Target, Watched, state_warning};
 use agent_recipes::child_process::{self, RunningCommand, StopSignals};
+use agent_recipes::watch::Reader;
 
 const HANDLER_FAILED: &str = "Error executing handler";
 
@@ -84,9 +83,14 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
         io.warn(format!("Warning: {warning}"));
     }
     let client = flags.api.client(io)?.with_timeout(TIME_MAX);
-    let mut reader = Reader::new(&flags, watched);
+    let params = flags.server.params();
+    let mut reader = if flags.kind == "keyprefix" && flags::on(flags.changes) {
+        Reader::changes(flags.prefix.clone())
+    } else {
+        Reader::whole(watched)
+    };
     if flags.command.is_empty() {
-        let found = reader.read(&client, &flags).await;
+        let found = reader.read(&client, &params).await;
         let found = found.map_err(Failure::because("Error querying Consul agent"))?;
         let text = pretty(&found.map_or(Value::Null, |(value, _)| value))?;
         writeln!(io.out, "{text}")?;
@@ -95,8 +99,13 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
 
     let mut signals = StopSignals::listen().map_err(Failure::because("Cannot handle signals"))?;
     loop {
+        let warn = |error| {
+            io.warn(format!(
+                "Error querying Consul agent, trying again: {error}"
+            ))
+        };
         let (value, index) = tokio::select! {
-            change = reader.wait_for_change(&client, &flags, io) => change,
+            change = reader.wait_for_change(&client, &params, warn) => change,
             _ = signals.next() => return Ok(0),
         };
 
@@ -112,100 +121,6 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
                 running.stop(signal).await;
                 return Ok(0);
             }
-        }
-    }
-}
-
-/// Reads the watched data, and remembers what was last passed to the command.
-enum Reader {
-    Whole {
-        watched: Watched,
-        seen: Seen,
-        last: Option<Value>,
-    },
-    /// The reader for `-changes`, which passes on only changed and deleted keys.
-    Changes(KvPosition),
-}
-
-impl Reader {
-    fn new(flags: &Flags, watched: Watched) -> Self {
-        if flags.kind == "keyprefix" && flags::on(flags.changes) {
-            return Self::Changes(KvPosition::default());
-        }
-        Self::Whole {
-            watched,
-            seen: Seen::default(),
-            last: None,
-        }
-    }
-
-    /// Waits for the next change, and returns the data with its index. Retries after failures.
-    async fn wait_for_change(
-        &mut self,
-        client: &Client,
-        flags: &Flags,
-        io: &mut Io<'_>,
-    ) -> (Value, u64) {
-        let mut backoff = Backoff::new(RETRY, RETRY_MAX);
-        loop {
-            match self.read(client, flags).await {
-                Ok(Some(change)) => return change,
-                Ok(None) => backoff.reset(),
-                Err(error) => {
-                    io.warn(format!(
-                        "Error querying Consul agent, trying again: {error}"
-                    ));
-                    self.forget_index();
-                    tokio::time::sleep(backoff.next_pause(&OsRandom)).await;
-                }
-            }
-        }
-    }
-
-    /// Runs one blocking query. Returns `None` if nothing has changed.
-    async fn read(
-        &mut self,
-        client: &Client,
-        flags: &Flags,
-    ) -> Result<Option<(Value, u64)>, agent_client::Error> {
-        let params = flags.server.params();
-        match self {
-            Self::Whole {
-                watched,
-                seen,
-                last,
-            } => {
-                let (value, next) = watched.look(client, params, seen).await?;
-                let index = next.index;
-                // An index that goes backwards belongs to a different state, such as a restored snapshot: start over.
-                *seen = if watched.has_restarted(seen, &next) {
-                    Seen::default()
-                } else {
-                    next
-                };
-
-                if last.as_ref() == Some(&value) {
-                    return Ok(None);
-                }
-                *last = Some(value.clone());
-                Ok(Some((value, index)))
-            }
-            Self::Changes(position) => {
-                let changes: KvChanges<Value> =
-                    client.kv_changes(&flags.prefix, position, &params).await?;
-                if !changes.whole && changes.entries.is_empty() && changes.deleted.is_empty() {
-                    return Ok(None);
-                }
-                Ok(Some((serde_json::json!(changes), position.index)))
-            }
-        }
-    }
-
-    /// Resets the index after an error, because the next response may come from a new cluster with lower indexes.
-    fn forget_index(&mut self) {
-        match self {
-            Self::Whole { watched, seen, .. } => watched.reset(seen),
-            Self::Changes(position) => position.index = 0,
         }
     }
 }

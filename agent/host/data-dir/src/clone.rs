@@ -4,6 +4,8 @@
 //! `before-clone-TIME`, and the new ones into their place. After a crash, the directory is therefore unchanged, or [`finish`]
 //! completes the change. None of the former files is deleted.
 
+pub mod cluster;
+
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -123,7 +125,6 @@ pub fn rename(env: &Env, from: &Path, to: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster;
 
     const OLD: [&str; 5] = [
         "raft/identity.json",
@@ -167,7 +168,7 @@ mod tests {
             for name in OLD {
                 assert_eq!(fs::read(dir.join(&names[0]).join(name)).unwrap(), b"old");
             }
-            assert_eq!(cluster(dir), Some(id), "after {done}");
+            assert_eq!(crate::cluster(dir), Some(id), "after {done}");
             assert_ne!(fs::read(dir.join(NODE_ID)).unwrap(), b"old");
             let kept = env.disk.read_dir(&dir.join(SERF)).unwrap();
             assert_eq!(kept, ["local.keyring"]);

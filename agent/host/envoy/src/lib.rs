@@ -1,7 +1,8 @@
 //! Runs an Envoy proxy on a host: its bootstrap configuration, its process, the iptables rules of a transparent proxy, and the
 //! analysis of a running Envoy.
 //!
-//! The configuration that Envoy receives later over xDS is in `agent-xds`. Nothing here parses flags or prints.
+//! The configuration that Envoy receives later over xDS is in `agent-xds`. This is a crate of its own so that it cannot
+//! reach the flags or the output of a command.
 //!
 //! May use the group `host` and those below it: `cluster`, `data`, `client`, `base`.
 
