@@ -215,7 +215,7 @@ pub(super) fn run(
         Command::Migrate(flags) => block_on(migrate::run(flags, io)),
         Command::Monitor(flags) => block_on(monitor::run(flags, io)),
         Command::Operator(command) => block_on(operator::run(command, line, io)),
-        Command::Peering(command) => peering::run(command, io),
+        Command::Peering(command) => block_on(peering::run(command, line, io)),
         Command::Reload(flags) => block_on(reload::run(flags, io)),
         Command::Resource(_) => Err(unsupported::resource()),
         Command::Rtt(flags) => block_on(rtt::run(flags, io)),

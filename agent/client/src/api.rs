@@ -26,6 +26,7 @@ pub mod intention;
 pub mod keyring;
 pub mod kv;
 pub mod operator;
+pub mod peering;
 pub mod prepared_query;
 pub mod raft;
 mod request;

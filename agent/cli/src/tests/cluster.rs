@@ -71,12 +71,17 @@ fn services_export_command_keeps_the_existing_exports() {
 }
 
 #[test]
-fn peering_lists_nothing_and_refuses_changes() {
-    let (out, sent) = good("peering list", &[]);
+fn peering_lists_what_the_agent_has_and_refuses_changes() {
+    let (out, sent) = good("peering list", &[(200, "[]")]);
     assert_eq!(out, "There are no peering connections.\n");
-    assert!(sent.is_empty());
-    assert_eq!(good("peering list -format=json", &[]).0, "[]\n");
-    let none = bad("peering read -name b", &[]);
+    assert_eq!(sent, ["GET /v1/peerings"]);
+    assert_eq!(good("peering list -format=json", &[(200, "[]")]).0, "[]\n");
+    let of_consul = [(200, r#"[{"Name":"a","State":"ACTIVE"}]"#)];
+    for line in ["peering list", "peering read -name a"] {
+        assert!(good(line, &of_consul).0.contains("ACTIVE"), "{line}");
+    }
+    assert!(bad("peering list", &[(500, "")]).starts_with("Error listing peerings"));
+    let none = bad("peering read -name b", &of_consul);
     assert_eq!(none, "No peering with name b found.\n");
     assert!(bad("peering read", &[]).starts_with("Missing the required -name flag"));
 

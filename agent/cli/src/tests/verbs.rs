@@ -216,6 +216,8 @@ const COMMANDS: &[(&str, &str, &str, &str)] = &[
     ("operator raft transfer-leader", "", "", ""),
     ("operator raft verify", "", "", ""),
     ("operator usage instances", "", "", r#"{"Usage":{}}"#),
+    ("peering list", "", "", "[]"),
+    ("peering read", "-name=n", "", r#"[{"Name":"n"}]"#),
     ("rtt", "", "a.d b.d", "[]"),
     ("services deregister", "-id=i", "", ""),
     ("services export", "-name=n -consumer-peers=p", "", "{}"),
@@ -231,7 +233,7 @@ const COMMANDS: &[(&str, &str, &str, &str)] = &[
 /// Commands and groups whose flags affect files, processes or a sequence of requests. They have their own tests.
 const NOT_SCRIPTED: &str = "agent,clone,config undo,connect ca set-config,connect envoy,connect proxy-status,\
     connect redirect-traffic,debug,exec,kv undo,lock,login,migrate,operator raft recover,operator raft set-aside,\
-    operator usage state,snapshot,takeover,tls,troubleshoot,validate";
+    operator usage state,peering delete,peering establish,peering generate-token,snapshot,takeover,tls,troubleshoot,validate";
 
 #[test]
 fn every_command_with_its_own_flags_is_listed_in_the_flag_test_tables() {
