@@ -75,7 +75,9 @@ pub fn decode(bytes: Vec<u8>) -> Result<String, NotText> {
     }
 
     // With CR alone as the line ending, a comment would hide the rest of a configuration file.
-    Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
+    let text = text.replace("\r\n", "\n").replace('\r', "\n");
+    // In joined files, a byte-order mark would hide the first line of each later part, such as the heading of an AWS profile.
+    Ok(text.replace("\n\u{feff}", "\n"))
 }
 
 #[cfg(test)]
@@ -105,6 +107,8 @@ mod tests {
         }
         assert_eq!(decode(Vec::new()).as_deref(), Ok(""));
         assert_eq!(decode(b"\xef\xbb\xbf".to_vec()).as_deref(), Ok(""));
+        let joined = "\u{feff}[a]\r\n\u{feff}[b]";
+        assert_eq!(decode(joined.into()).as_deref(), Ok("[a]\n[b]"));
         let replacement = "a\u{fffd}";
         assert_eq!(decode(replacement.into()).as_deref(), Ok(replacement));
     }
