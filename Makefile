@@ -177,7 +177,7 @@ soak:
 	SEEDS=$(SEEDS) $(CARGO) test --workspace --locked --profile soak --test simulation -- --include-ignored --nocapture
 ifndef SEED
 	$(CARGO) test --locked --profile soak -p agent-raft --lib -- --ignored --nocapture soak::
-	$(CARGO) test --locked --profile soak -p operator-plan --lib -- --ignored --nocapture soak::
+	$(CARGO) test --locked --profile soak -p operator-plan --lib -- --ignored --nocapture exploration
 	$(CARGO) build $(PROGRAMS) $(CHECKED)
 	ROUNDS=$(ROUNDS) $(CARGO) test --workspace --locked $(CHECKED) --test chaos
 	ROUNDS=$(LONG_ROUNDS) FAULT_SECONDS=60 $(CARGO) test --workspace --locked $(CHECKED) --test chaos

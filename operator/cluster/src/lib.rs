@@ -12,6 +12,7 @@
 //! | `report` | all of the above | status, Events, requeue | pure |
 //!
 //! May use `operator-apply`, `operator-runtime` and the crates below them, but no other controller.
+//! Of the agent, it may use the groups from `host` down.
 
 mod reconcile;
 

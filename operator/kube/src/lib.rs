@@ -1,6 +1,7 @@
 //! Access to the API server and to the agents in pods. All controllers and the kubectl plugin share this crate.
 //!
 //! May use `operator-driver` and the operator's pure crates, but nothing that needs Linux.
+//! Of the agent, it may use the groups from `host` down.
 
 pub mod addresses;
 pub mod agents;

@@ -4,6 +4,7 @@
 //! user can.
 //!
 //! May use `operator-kube` and the operator's pure crates, but nothing that needs Linux, because it also runs on macOS.
+//! Of the agent, it may use the groups from `host` down.
 
 mod access;
 pub mod completion;

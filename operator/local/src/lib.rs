@@ -5,6 +5,7 @@
 //! data.
 //!
 //! May use `operator-driver` and the operator's pure crates, but not `operator-kube`.
+//! Of the agent, it may use the groups from `host` down.
 
 pub mod address;
 mod agent_http;

@@ -1,6 +1,7 @@
 //! Infrastructure that all controllers share: settings, watches, the reconcile queue, metrics and Events.
 //!
 //! May use `operator-kube` and the operator's pure crates, but no controller.
+//! Of the agent, it may use the groups from `host` down.
 
 mod events;
 pub mod metrics;

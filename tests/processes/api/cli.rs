@@ -91,7 +91,7 @@ fn snapshot_format_depends_on_the_client_and_every_format_is_restorable() {
     let go = "User-Agent: Go-http-client/1.1\r\n";
     for (query, header, is_container) in [
         ("", go, true),
-        // The request of the 0.2.0 CLI, which cannot read Consul's container format.
+        // A program that is not Consul's Go client gets the plain format.
         ("", "", false),
         ("?format=plain", go, false),
         ("?format=consul", "", true),

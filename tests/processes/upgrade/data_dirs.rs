@@ -9,7 +9,7 @@
 //!   to them.
 //! - `client/` (since 0.3.0), `client.json` (since 0.4.0): a killed client's data directory, and its services and checks
 //! - `secondary/` (since 0.5.0): the data directory of a killed server of a secondary datacenter
-//! - `takeover/` (0.6.0; 0.7.0 writes the same form): records of `agent takeover`, which a unit test of the command line reads
+//! - `takeover/` (0.6.0; 0.7.0 writes the same form): records of `agent takeover`, which a unit test of its steps reads
 
 use std::collections::BTreeMap;
 use std::fs;

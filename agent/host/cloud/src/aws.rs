@@ -41,6 +41,11 @@ pub enum Error {
     /// The instance metadata cannot be read.
     #[error(transparent)]
     Metadata(#[from] instance::Error),
+    /// The credentials cannot be sent in a header.
+    #[error(
+        "cannot sign the request, check the access key and the session token for line breaks: {0}"
+    )]
+    Sign(#[source] aws_sigv4::http_request::SigningError),
     /// A request has no usable response.
     #[error(transparent)]
     Request(#[from] api::Error),
@@ -192,7 +197,7 @@ impl Client<'_> {
                 time: self.context.now(),
             };
             let headers = signature::sign_post(&keys, &scope, &self.url, headers, body)
-                .map_err(NoAnswer::without_credentials)?;
+                .map_err(|source| NoAnswer::without_credentials(Error::Sign(source)))?;
             api::ask(
                 transport,
                 Method::POST,

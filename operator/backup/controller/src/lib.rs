@@ -1,6 +1,7 @@
 //! Controllers for snapshots, schedules and restores. `operator_backup` makes the decisions.
 //!
 //! May use `operator-runtime`, `operator-kube` and the operator's pure crates, but no other controller.
+//! Of the agent, it may use the groups from `host` down.
 
 use std::sync::Arc;
 use std::time::Duration;

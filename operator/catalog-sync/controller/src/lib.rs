@@ -3,6 +3,7 @@
 //! A task can be aborted safely at any point, so a changed spec simply replaces the task.
 //!
 //! May use `operator-runtime`, `operator-kube` and the operator's pure crates, but no other controller.
+//! Of the agent, it may use the groups from `host` down.
 
 mod clean_up;
 mod cluster;

@@ -5,6 +5,7 @@
 //! repeated every minute.
 //!
 //! May use `operator-runtime`, `operator-kube` and the operator's pure crates, but no other controller.
+//! Of the agent, it may use the groups from `host` down.
 
 mod apply;
 mod consul;

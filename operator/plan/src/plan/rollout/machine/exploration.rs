@@ -106,11 +106,11 @@ fn rollouts_of_clients_terminate_after_a_second_edit_at_any_moment() {
     }
 }
 
-mod soak {
+mod nightly {
     use super::*;
 
     #[test]
-    #[ignore = "make soak"]
+    #[ignore = "make test-all"]
     fn rollouts_terminate_after_a_second_edit_at_any_moment() {
         for (first, second) in pairs(&CHANGES) {
             explore(World::of_servers(first, Faults::Unlimited).with_second_edit(second));
@@ -118,7 +118,7 @@ mod soak {
     }
 
     #[test]
-    #[ignore = "make soak"]
+    #[ignore = "make test-all"]
     fn rollouts_of_clients_terminate_after_a_second_edit_a_fault_and_pauses() {
         for role in CLIENT_ROLES {
             for (first, second) in pairs(&client_changes()) {
