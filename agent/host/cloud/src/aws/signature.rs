@@ -6,6 +6,7 @@ use aws_sigv4::http_request::{self, SignableBody, SignableRequest, SigningError,
 use aws_sigv4::sign::v4::SigningParams;
 use jiff::Timestamp;
 use rusty_s3::Credentials;
+use tracing::{Dispatch, dispatcher};
 use url::Url;
 
 use crate::transport::Headers;
@@ -46,7 +47,9 @@ pub(super) fn sign_post(
         unsigned,
         SignableBody::Bytes(body.as_bytes()),
     )?;
-    let (instructions, _) = http_request::sign(request, &parameters.into())?.into_parts();
+    let sign = || http_request::sign(request, &parameters.into());
+    // The library would log the access key ID at the level TRACE.
+    let (instructions, _) = dispatcher::with_default(&Dispatch::none(), sign)?.into_parts();
     let (added, _) = instructions.into_parts();
     let added = added
         .iter()
