@@ -8,7 +8,7 @@
 SHELL := bash
 .PHONY: all build simulations local kube
 # The two jobs of make must not limit those of cargo.
-unexport MAKEFLAGS
+unexport MAKEFLAGS MFLAGS
 
 TEST_DEADLINE ?= $(if $(NIGHTLY),3h,50m)
 KUBE_NODES ?= $(if $(NIGHTLY),3,1)
@@ -32,7 +32,8 @@ has = $(filter $(1),$(PARTS))
 all: $(if $(call has,local),simulations) $(PARTS)
 
 build:
-	$(CARGO) build --workspace --locked --bin=agent --bin=operator $(if $(call has,local),--tests --test=in_memory $(LOCAL_TARGETS))
+	$(CARGO) build --workspace --locked --bin=agent --bin=operator
+	$(if $(call has,local),$(TEST) --workspace --test=in_memory $(LOCAL_TARGETS) --no-run)
 	$(if $(call has,local),$(TEST) --workspace $(TOOL_TARGETS) --no-run)
 	$(if $(call has,kube),$(TEST) --workspace --test kube --no-run)
 	tests/releases/build 0.7.0

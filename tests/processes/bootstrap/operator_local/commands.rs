@@ -3,9 +3,8 @@
 use std::net::TcpListener;
 use std::process::Command;
 
-use tests::{Output, binary};
-
 use tests::local_cluster::LocalCluster;
+use tests::{Output, binary};
 
 /// Runs `operator local` in the cluster's directory without `--dir`, as the manual does.
 fn local(cluster: &LocalCluster, arguments: &[&str]) -> Output {

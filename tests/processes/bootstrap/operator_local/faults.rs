@@ -4,9 +4,8 @@ use std::fs;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use tests::{Random, binary, eventually};
-
 use tests::local_cluster::{LocalCluster, condition, kill};
+use tests::{Random, binary, eventually};
 
 #[test]
 fn bootstrap_continues_after_killing_the_operator_at_every_step() {

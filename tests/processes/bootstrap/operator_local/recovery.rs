@@ -3,9 +3,8 @@
 use std::fs;
 
 use serde_json::Value;
-use tests::{Http, eventually};
-
 use tests::local_cluster::LocalCluster;
+use tests::{Http, eventually};
 
 fn message(status: &Value) -> String {
     let conditions = status["conditions"].as_array().expect("conditions");

@@ -3,9 +3,8 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
-use tests::{Output, eventually, run};
-
 use tests::local_cluster::LocalCluster;
+use tests::{Output, eventually, run};
 
 #[test]
 fn invalid_input_is_reported_in_one_line_and_starts_no_agent() {

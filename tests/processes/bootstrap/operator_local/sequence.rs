@@ -1,12 +1,9 @@
 //! Tests of bootstrapping a cluster from a file, and of applying changes to that file.
 
 use std::collections::BTreeSet;
-use std::fs;
 
-use serde_json::json;
-use tests::{Http, eventually, run};
-
-use tests::local_cluster::{LocalCluster, condition, path};
+use tests::local_cluster::LocalCluster;
+use tests::{eventually, run};
 
 #[test]
 #[ignore = "make test-all"]

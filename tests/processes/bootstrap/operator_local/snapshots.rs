@@ -3,9 +3,8 @@
 use std::fs;
 use std::process::Command;
 
-use tests::{binary, run, source_path};
-
 use tests::local_cluster::{LocalCluster, condition, path};
+use tests::{binary, run, source_path};
 
 #[test]
 fn a_new_cluster_restores_a_snapshot_file_once() {

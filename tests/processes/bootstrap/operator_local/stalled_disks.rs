@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use tests::{SlowDisk, eventually, holds, source_path};
-
 use tests::local_cluster::LocalCluster;
+use tests::{SlowDisk, eventually, holds, source_path};
 
 /// Duration of the stall. It exceeds both the operator's timeout for an unresponsive agent and the watchdog's timeout for Raft.
 const PAUSE: Duration = Duration::from_secs(40);
