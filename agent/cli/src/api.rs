@@ -265,7 +265,7 @@ fn variable(env: &dyn Fn(&str) -> Option<String>, name: &str) -> Option<String> 
 fn read_token(file: &str) -> Result<Option<String>, Failure> {
     let failed = format!("Error loading token file {file}");
     let bytes = agent_env::bounded_file::read(file).map_err(Failure::because(&failed))?;
-    let text = text_file::decode(bytes).map_err(Failure::because(&failed))?;
+    let text = text_file::decode(&bytes).map_err(Failure::because(&failed))?;
     // Strip quotes, because `jq .SecretID` prints the token with them.
     let token = text.trim().trim_matches('"');
     if token.contains(|c: char| c.is_control() || !c.is_ascii()) {

@@ -116,7 +116,7 @@ impl Io<'_> {
         }
         let bytes = bounded_file::read_stream(&mut self.input, bounded_file::SIZE_MAX_BYTES)
             .map_err(Failure::because(failed))?;
-        text_file::decode(bytes).map_err(Failure::because(failed))
+        text_file::decode(&bytes).map_err(Failure::because(failed))
     }
 
     /// Resolves a data argument: standard input for `-`, a file for `@FILE`, and otherwise the argument itself.

@@ -171,7 +171,7 @@ pub(super) fn value(body: &[u8]) -> Result<Value, DecodeError> {
     let decoded;
     let body = match body {
         [0xef, 0xbb, 0xbf, ..] | [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => {
-            decoded = text_file::decode(body.to_vec())?;
+            decoded = text_file::decode(body)?;
             decoded.as_bytes()
         }
         _ => body,

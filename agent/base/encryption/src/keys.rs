@@ -188,7 +188,7 @@ fn read_text(path: &Path) -> Result<String, Error> {
     let path = path.to_owned();
     match read {
         Ok(bytes) if is_encrypted(&bytes) => Err(Error::EncryptedKeyFile(path)),
-        Ok(bytes) => text_file::decode(bytes)
+        Ok(bytes) => text_file::decode(&bytes)
             .map_err(|source| text_file::Error::NotText { path, source }.into()),
         Err(source) => Err(text_file::Error::Read { path, source }.into()),
     }

@@ -56,7 +56,7 @@ pub fn read(path: impl AsRef<Path>) -> Result<String, Error> {
             _ => Error::Read { path, source },
         }
     })?;
-    decode(bytes).map_err(|source| Error::NotText {
+    decode(&bytes).map_err(|source| Error::NotText {
         path: path.to_owned(),
         source,
     })
@@ -66,8 +66,8 @@ pub fn read(path: impl AsRef<Path>) -> Result<String, Error> {
 ///
 /// # Errors
 /// Returns the line of the first invalid byte. A NUL byte is invalid, because it indicates a binary file.
-pub fn decode(bytes: Vec<u8>) -> Result<String, NotText> {
-    let (text, _, is_malformed) = encoding_rs::UTF_8.decode(&bytes);
+pub fn decode(bytes: &[u8]) -> Result<String, NotText> {
+    let (text, _, is_malformed) = encoding_rs::UTF_8.decode(bytes);
     let is_invalid = |c| c == '\0' || (is_malformed && c == char::REPLACEMENT_CHARACTER);
     if let Some(position) = text.find(is_invalid) {
         let line = 1 + text[..position].matches('\n').count();
@@ -103,14 +103,14 @@ mod tests {
             utf16(text, u16::to_be_bytes),
             text.replace('\n', "\r").into_bytes(),
         ] {
-            assert_eq!(decode(bytes.clone()).as_deref(), Ok(text), "{bytes:?}");
+            assert_eq!(decode(&bytes).as_deref(), Ok(text), "{bytes:?}");
         }
-        assert_eq!(decode(Vec::new()).as_deref(), Ok(""));
-        assert_eq!(decode(b"\xef\xbb\xbf".to_vec()).as_deref(), Ok(""));
+        assert_eq!(decode(b"").as_deref(), Ok(""));
+        assert_eq!(decode(b"\xef\xbb\xbf").as_deref(), Ok(""));
         let joined = "\u{feff}[a]\r\n\u{feff}[b]";
-        assert_eq!(decode(joined.into()).as_deref(), Ok("[a]\n[b]"));
+        assert_eq!(decode(joined.as_bytes()).as_deref(), Ok("[a]\n[b]"));
         let replacement = "a\u{fffd}";
-        assert_eq!(decode(replacement.into()).as_deref(), Ok(replacement));
+        assert_eq!(decode(replacement.as_bytes()).as_deref(), Ok(replacement));
     }
 
     #[test]
@@ -128,7 +128,7 @@ mod tests {
         ];
         for (bytes, line) in cases {
             let wanted = NotText { line };
-            assert_eq!(decode(bytes.to_vec()), Err(wanted), "{bytes:?}");
+            assert_eq!(decode(bytes), Err(wanted), "{bytes:?}");
         }
     }
 

@@ -70,7 +70,7 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
     // Decode all entries before writing the first key. The input is limited to the maximum snapshot size, since an export is no
     // larger than a snapshot of all keys.
     let max_bytes = agent_client::archive::ARCHIVE_BYTES_MAX as u64;
-    let entries = parse(io.read_data(data, max_bytes)?).map_err(|error| {
+    let entries = parse(&io.read_data(data, max_bytes)?).map_err(|error| {
         let hint = if std::path::Path::new(data).is_file() {
             format!("; to read the file, write @{data}")
         } else {
@@ -133,7 +133,7 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
     Ok(0)
 }
 
-fn parse(bytes: Vec<u8>) -> Result<Vec<Entry>, ParseError> {
+fn parse(bytes: &[u8]) -> Result<Vec<Entry>, ParseError> {
     let text = text_file::decode(bytes)?;
     Ok(serde_json::from_str(&text)?)
 }

@@ -158,7 +158,7 @@ pub fn files_of(folder: &Path) -> Result<Vec<PathBuf>, Error> {
 pub fn read(what: &'static str, path: &Path) -> Result<Vec<u8>, Error> {
     let bytes = read_unchanged(what, path)?;
     // The text around the PEM blocks may have any encoding, so keep the raw bytes if decoding fails.
-    Ok(text_file::decode(bytes.clone()).map_or(bytes, String::into_bytes))
+    Ok(text_file::decode(&bytes).map_or(bytes, String::into_bytes))
 }
 
 /// Reads a file without converting its encoding.

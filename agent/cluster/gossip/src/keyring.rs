@@ -145,7 +145,7 @@ impl Keyring {
 
     /// Decodes the keyring file. Duplicate keys are ignored.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, KeyringFileError> {
-        let text = text_file::decode(bytes.to_vec())?;
+        let text = text_file::decode(bytes)?;
         let keys: Vec<String> = serde_json::from_str(&text).map_err(|error| {
             if error.is_data() {
                 KeyringFileError::NotAList

@@ -199,7 +199,7 @@ pub(super) async fn recover(
         reason,
     };
     let condition = log_condition(&bytes);
-    let listed = parse(bytes).map_err(malformed)?;
+    let listed = parse(&bytes).map_err(malformed)?;
 
     let end = log_end(&mut log).await?;
     if let Some(wanted) = condition.filter(|wanted| *wanted != end) {
@@ -266,7 +266,7 @@ pub(super) fn is_requested(env: &Env, directory: &Path) -> bool {
 /// Whether there is a valid `peers.json` that applies to any log, as one that is written by hand does.
 pub(super) fn is_forced(env: &Env, directory: &Path) -> bool {
     let content = env.disk.read(&directory.join(FILE));
-    content.is_ok_and(|bytes| log_condition(&bytes).is_none() && parse(bytes).is_ok())
+    content.is_ok_and(|bytes| log_condition(&bytes).is_none() && parse(&bytes).is_ok())
 }
 
 /// Replaces the damaged log in `log_directory` with a snapshot of its entries before the damage. Returns false, and changes nothing,
@@ -427,7 +427,7 @@ fn disk(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Error {
 const EXPECTED: &str =
     r#"expected a list of {"id": NODE-ID, "address": "IP:PORT", "non_voter": false}"#;
 
-fn parse(bytes: Vec<u8>) -> Result<Vec<PeerEntry>, PeersError> {
+fn parse(bytes: &[u8]) -> Result<Vec<PeerEntry>, PeersError> {
     let text = text_file::decode(bytes)?;
     let listed: Vec<Value> = serde_json::from_str(&text).map_err(PeersError::NotAList)?;
     let listed = listed.into_iter().zip(1..).map(|(entry, number)| {
@@ -635,7 +635,7 @@ mod tests {
     fn recovery_uses_the_new_raft_id_of_a_server_that_has_lost_its_data() {
         let by_id = r#"{"id":"00000000-0000-0000-0000-000000000002","address":"127.0.0.2:8300"}"#;
         for entry in [by_id, r#""127.0.0.2:8300""#] {
-            let listed = parse(format!(r#"["127.0.0.1:8300", {entry}]"#).into()).unwrap();
+            let listed = parse(format!(r#"["127.0.0.1:8300", {entry}]"#).as_bytes()).unwrap();
             for new in [150, 250] {
                 let mut known = known();
                 known.record([(&100, &node(1)), (&new, &node(2))]);
@@ -654,7 +654,7 @@ mod tests {
             ..node(4)
         };
         known.record([(&100, &node(1)), (&400, &replacement)]);
-        let recover = |text: &str| membership(&parse(text.into()).unwrap(), &known, 400);
+        let recover = |text: &str| membership(&parse(text.as_bytes()).unwrap(), &known, 400);
 
         let error = recover(r#"["127.0.0.1:8300"]"#).unwrap_err().to_string();
         assert!(error.contains("several servers"), "{error}");
@@ -669,7 +669,7 @@ mod tests {
                       {"id":"00000000-0000-0000-0000-000000000002","address":"127.0.0.2:8300","non_voter":true}]"#;
         let respelled = ids.replace("non_voter", "NonVoter").replace("id", "ID");
         for ids in [ids, &respelled] {
-            let found = membership(&parse(ids.into()).unwrap(), &known(), 100).unwrap();
+            let found = membership(&parse(ids.as_bytes()).unwrap(), &known(), 100).unwrap();
             assert_eq!(found.voter_ids().collect::<Vec<_>>(), [100]);
             assert_eq!(
                 found.get_node(&100).unwrap().addr.to_string(),
@@ -679,7 +679,7 @@ mod tests {
         let addresses = r#"["127.0.0.1:8300", "127.0.0.3:8300"]"#;
         // Editors on Windows begin a file with a byte-order mark.
         for text in [addresses.to_owned(), format!("\u{feff}{addresses}\r\n")] {
-            let found = membership(&parse(text.into()).unwrap(), &known(), 100).unwrap();
+            let found = membership(&parse(text.as_bytes()).unwrap(), &known(), 100).unwrap();
             assert_eq!(found.voter_ids().collect::<Vec<_>>(), [100, 300]);
         }
     }
@@ -694,7 +694,7 @@ mod tests {
             ("[\"127.0.0.2:8300\"]", "does not list this server"),
             ("[\"127.0.0.8:8300\"]", "has never been in this server"),
         ] {
-            let error = parse(text.into())
+            let error = parse(text.as_bytes())
                 .and_then(|listed| membership(&listed, &known(), 100))
                 .unwrap_err()
                 .to_string();

@@ -83,7 +83,7 @@ fn read_persisted(disk: &dyn Disk, file: &std::path::Path) -> Tokens {
     }
     let read = disk.read(file).map_err(|error| error.to_string());
     let persisted = read.and_then(|bytes| {
-        let text = text_file::decode(bytes).map_err(|error| error.to_string())?;
+        let text = text_file::decode(&bytes).map_err(|error| error.to_string())?;
         serde_json::from_str::<Tokens>(&text).map_err(|error| {
             if error.is_data() {
                 // Replace the parser's error, which would quote a secret.

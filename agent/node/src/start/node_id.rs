@@ -11,7 +11,7 @@ use agent_env::{Env, is_data_loss, text_file, write_atomic};
 /// because no other node knows it.
 pub fn is_from_image(env: &Env, config: &Config) -> bool {
     let path = config.data_dir.join("node-id");
-    let stored = env.disk.read(&path).ok().and_then(parse);
+    let stored = env.disk.read(&path).ok().as_deref().and_then(parse);
     let snapshot = config.data_dir.join(LAN_SNAPSHOT);
     let former = stored.and_then(|id| agent_gossip::address_of_lone_node(env, &snapshot, id));
     former.is_some_and(|address| address != config.gossip_advertise())
@@ -35,7 +35,7 @@ pub(super) fn load_or_create(env: &Env, config: &Config) -> Result<Uuid, StartEr
     } else if env.disk.exists(&path) {
         let stored = match env.disk.read(&path) {
             Err(error) if is_data_loss(&error) => None,
-            read => parse(read.map_err(failed("read"))?),
+            read => parse(&read.map_err(failed("read"))?),
         };
         let found = match stored {
             Some(id) => id,
@@ -64,7 +64,7 @@ pub(super) fn load_or_create(env: &Env, config: &Config) -> Result<Uuid, StartEr
     Ok(id)
 }
 
-fn parse(bytes: Vec<u8>) -> Option<Uuid> {
+fn parse(bytes: &[u8]) -> Option<Uuid> {
     text_file::decode(bytes).ok()?.trim().parse().ok()
 }
 

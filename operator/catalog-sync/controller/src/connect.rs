@@ -272,7 +272,7 @@ impl Task {
             );
             Blocker::blocked(SECRET_MISSING, message)
         })?;
-        let text = operator_api::agent::text_file::decode(value.0.clone());
+        let text = operator_api::agent::text_file::decode(&value.0);
         let text = text.unwrap_or_else(|_| String::from_utf8_lossy(&value.0).into_owned());
         Ok(Some(text.trim().to_owned()))
     }

@@ -210,7 +210,7 @@ impl LogRedactor<'_> {
 pub(super) fn secret_values(data: &BTreeMap<String, ByteString>) -> Vec<String> {
     let mut values = Vec::new();
     for (key, ByteString(bytes)) in data {
-        let text = operator_api::agent::text_file::decode(bytes.clone());
+        let text = operator_api::agent::text_file::decode(bytes);
         let Ok(text) = text.or_else(|_| String::from_utf8(bytes.clone())) else {
             continue;
         };

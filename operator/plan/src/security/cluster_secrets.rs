@@ -189,7 +189,7 @@ impl SecretData<'_> {
     fn maybe(&self, key: &str) -> Result<Option<String>, InvalidSecret> {
         match self.0.get(key) {
             None => Ok(None),
-            Some(bytes) => match text_file::decode(bytes.clone()) {
+            Some(bytes) => match text_file::decode(bytes) {
                 Ok(text) if !text.trim().is_empty() => Ok(Some(text)),
                 _ => Err(InvalidSecret::NotText(key.to_owned())),
             },

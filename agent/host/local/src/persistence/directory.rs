@@ -108,7 +108,7 @@ impl<T: Clone> Directory<T> {
         };
 
         let mut parse = |bytes: io::Result<Vec<u8>>| {
-            let text = text_file::decode(bytes?)?;
+            let text = text_file::decode(&bytes?)?;
             convert(serde_json::from_str(&text)?)
         };
 

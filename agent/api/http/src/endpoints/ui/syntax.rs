@@ -44,7 +44,7 @@ async fn syntax(context: &Context, request: &Request) -> Result<Response, Error>
     let limit = context.settings().kv_max_value_size;
     let body = request.body(limit, Some("kv_max_value_size")).await?;
     agent_env::move_to_pool().await;
-    let text = text_file::decode(body.to_vec());
+    let text = text_file::decode(&body);
     let text = text.map_err(|_| Error::bad_request("The value is not UTF-8 text"))?;
     let error = check(&text).err();
     Ok(context.json(&request.params, &error))
