@@ -9,13 +9,6 @@ use agent_config::Options;
 
 pub use agent_cli::{commands, verbs};
 
-/// The version numbers that the agent reports.
-pub mod version {
-    pub use crate::BUILD_DATE;
-    pub use agent_cli::version::PROTOCOLS;
-    pub use agent_types::version::AGENT_VERSION;
-}
-
 /// Runs a command line, which starts with the binary's name, and returns its exit code.
 pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     let binary = Binary {

@@ -23,5 +23,5 @@ pub const BUILD_DATE: &str = match option_env!("AGENT_BUILD_DATE") {
     None => agent_types::version::UNKNOWN_BUILD_DATE,
 };
 
-/// `User-Agent` of requests to S3 and to watch handlers.
+/// `User-Agent` of requests to watch handlers.
 const USER_AGENT: &str = concat!("consulcluster/", env!("CARGO_PKG_VERSION"));

@@ -51,6 +51,7 @@ mod operator;
 mod peering;
 mod place;
 mod reload;
+mod report_file;
 mod rtt;
 mod services;
 mod snapshot;
@@ -65,7 +66,7 @@ mod troubleshoot;
 mod unsupported;
 mod validate;
 mod verb;
-pub mod version;
+mod version;
 mod watch;
 
 use command::Command;

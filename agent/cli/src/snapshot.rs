@@ -17,7 +17,6 @@ mod inspect;
 mod keygen;
 mod list;
 mod prefix;
-pub(super) mod report;
 mod restore;
 mod save;
 

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 
-use super::snapshot::report::{write_failure, write_text};
+use super::report_file;
 use super::{Binary, CommandResult, Failure, Io, agent, flags, version};
 use agent_config::{self as config, Machine};
 use agent_tls::expiry::{certificate_files, date};
@@ -80,7 +80,7 @@ pub(super) fn run(flags: Flags, io: &mut Io<'_>, binary: &Binary) -> CommandResu
         return Ok(0);
     }
     let result = validate(&flags, io, binary);
-    write_failure(flags.report.as_deref(), &result);
+    report_file::write_failure(flags.report.as_deref(), &result);
     result
 }
 
@@ -114,9 +114,8 @@ fn validate(flags: &Flags, io: &mut Io<'_>, binary: &Binary) -> CommandResult {
     }
     check_host(&loaded.config)?;
 
-    if let Some(file) = &flags.report {
-        write_text(file, &version::document(binary).to_string())?;
-    }
+    let report = version::document(binary).to_string();
+    report_file::write(flags.report.as_deref(), &report)?;
     if flags.quiet != Some(true) {
         for warning in warnings {
             io.warn(warning);

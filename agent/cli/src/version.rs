@@ -1,15 +1,14 @@
-//! `agent version`, and the version numbers that other interfaces report.
+//! `agent version`.
 
 use clap::Args;
 use serde_json::{Value, json};
 
 use super::{Binary, CommandResult, Failure, Io};
 use agent_rpc::formats;
-pub use agent_types::version::AGENT_VERSION;
-use agent_types::version::{PRODUCT, UNKNOWN_BUILD_DATE, VERSION};
+use agent_types::version::{AGENT_VERSION, PRODUCT, UNKNOWN_BUILD_DATE, VERSION};
 
 /// Lowest, default and highest version of Consul's gossip protocol that is supported.
-pub const PROTOCOLS: (u8, u8, u8) = (2, 2, 3);
+const PROTOCOLS: (u8, u8, u8) = (2, 2, 3);
 
 /// Prints the version.
 #[derive(Args)]

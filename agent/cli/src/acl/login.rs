@@ -10,6 +10,7 @@ use super::super::ignored::{self, Rule};
 use super::super::{CommandResult, Failure, Io, Line, flags};
 use super::{Call, oidc_login, text};
 use agent_client::api;
+use agent_recipes::token_sink;
 
 /// Exchanges a bearer token for an ACL token, using an auth method. With -type=oidc, the login
 /// takes place in a browser instead.
@@ -88,7 +89,7 @@ pub(crate) async fn login(flags: LoginFlags, line: &Line<'_>, io: &mut Io<'_>) -
     } else {
         exchange(&flags, meta, &call).await?
     };
-    write(&flags.token_sink_file, text(&token, "SecretID"))
+    token_sink::write(&flags.token_sink_file, text(&token, "SecretID"))
         .map_err(Failure::because("Error writing token to file sink"))?;
     Ok(0)
 }
@@ -109,31 +110,6 @@ async fn exchange(
     }
     let request = api::acl::login(&flags.method, bearer, meta);
     call.send(request, "Error logging in").await
-}
-
-/// Writes a file that only its owner can read.
-fn write(file: &str, secret: &str) -> std::io::Result<()> {
-    use std::fs::Permissions;
-    use std::io::Write as _;
-    use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _};
-    if let Some(directory) = std::path::Path::new(file).parent() {
-        std::fs::DirBuilder::new()
-            .recursive(true)
-            .mode(0o755)
-            .create(directory)?;
-    }
-    let mut file = std::fs::OpenOptions::new()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o600)
-        .open(file)?;
-    // Tighten the permissions in case the file already existed. Leave a device such as /dev/stdout unchanged.
-    let found = file.metadata()?;
-    if found.is_file() && found.permissions().mode() & 0o077 != 0 {
-        file.set_permissions(Permissions::from_mode(0o600))?;
-    }
-    file.write_all(secret.as_bytes())
 }
 
 /// Deletes the ACL token of this request, which `agent login` created.

@@ -7,11 +7,11 @@ use clap::Args;
 use jiff::Timestamp;
 
 use super::flags::{cannot_open, read_any};
-use super::report::{self, Report};
 use super::{KeyFlags, LEFT_OUT, OPENING, S3_HELP, S3Flags, list, one_file, retries};
 use crate::api::{ApiFlags, ServerFlags};
 use crate::ignored::{self, Rule};
-use crate::{CommandResult, Failure, Io, Line, escape, flags};
+use crate::{CommandResult, Failure, Io, Line, escape, flags, report_file};
+use agent_backup::job_report::Report;
 use agent_backup::{
     Destination, Listing, Location, decode, decrypt, send_until_accepted, sha256, was_not_applied,
 };
@@ -70,14 +70,14 @@ struct Prepared {
 
 /// Runs the command.
 pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> CommandResult {
-    let report_file = flags.report.as_deref();
+    let report_path = flags.report.as_deref();
     let prepared = async {
         ignored::check(line, &[Rule::STALE_WRITE], io)?;
         Ok((prepare(&flags, io).await?, flags.api.client(io)?))
     };
     let (prepared, client): (Prepared, Client) = prepared
         .await
-        .inspect_err(|failure| report::write_unchanged(report_file, failure))?;
+        .inspect_err(|failure| report_file::write_unchanged(report_path, failure))?;
 
     if let Some(prefix) = &flags.prefix {
         let client = client.in_datacenter(flags.server.datacenter());
@@ -89,15 +89,15 @@ pub(super) async fn run(flags: Flags, line: &Line<'_>, io: &mut Io<'_>) -> Comma
     drop(prepared.state);
     let client = client.with_timeout(TIME_MAX);
     let send = || client.response_to(&prepared.request);
-    let sent = send_until_accepted(report_file.is_some(), send).await;
+    let sent = send_until_accepted(report_path.is_some(), send).await;
     let is_unchanged = was_not_applied(&sent);
     let result = sent
         .and_then(Response::success)
         .map_err(Failure::because(FAILED))
         .and_then(|response| finish(&response, prepared.report, &flags, io));
     match &result {
-        Err(failure) if is_unchanged => report::write_unchanged(report_file, failure),
-        _ => report::write_failure(report_file, &result),
+        Err(failure) if is_unchanged => report_file::write_unchanged(report_path, failure),
+        _ => report_file::write_failure(report_path, &result),
     }
     result
 }
@@ -205,7 +205,8 @@ fn finish(response: &Response, report: Report, flags: &Flags, io: &mut Io<'_>) -
             .sum();
     }
 
-    Report { left_out, ..report }.write(flags.report.as_deref())?;
+    let report = Report { left_out, ..report };
+    report_file::write(flags.report.as_deref(), &report.json())?;
     // In a job, exit with 0 even if objects were left out, because the operator takes any other code to mean that nothing was
     // restored.
     Ok(if left_out > 0 && flags.report.is_none() {

@@ -4,10 +4,10 @@ use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
 
-use super::report::{self, Report};
 use super::{EncryptionFlags, S3_HELP, S3Flags, ServerEncryptionFlags, one_file, retries};
 use crate::api::{ApiFlags, ServerFlags};
-use crate::{CommandResult, Failure, Io, flags};
+use crate::{CommandResult, Failure, Io, flags, report_file};
+use agent_backup::job_report::Report;
 use agent_backup::s3::Retries;
 use agent_backup::{
     Encryption, Error, LeftOver, Location, Verified, download_client, send_until_accepted,
@@ -57,7 +57,7 @@ enum NamePart {
 /// Runs the command.
 pub(super) async fn run(flags: Flags, io: &mut Io<'_>) -> CommandResult {
     let result = save(&flags, io).await;
-    report::write_failure(flags.report.as_deref(), &result);
+    report_file::write_failure(flags.report.as_deref(), &result);
     result
 }
 
@@ -169,7 +169,7 @@ async fn save(flags: &Flags, io: &mut Io<'_>) -> CommandResult {
             }
         }
     }
-    report.write(flags.report.as_deref())?;
+    report_file::write(flags.report.as_deref(), &report.json())?;
     Ok(0)
 }
 

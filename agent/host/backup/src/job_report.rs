@@ -5,13 +5,10 @@
 //! the checksum and the names of old snapshots are never shortened. The most important fields come first, in case the report is
 //! truncated anyway.
 
-use std::fs;
-use std::path::Path;
-
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use crate::{CommandResult, Failure, escape};
+use agent_types::escape;
 
 /// Maximum size of a report in bytes, which is one container's share in a pod with six containers.
 const BYTES_MAX: usize = 2048;
@@ -22,32 +19,32 @@ const MARK: &str = " [...] ";
 
 /// The result of a job that saved or restored a snapshot.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Report {
+pub struct Report {
     /// Log index of the last command in the snapshot.
-    pub(super) index: u64,
+    pub index: u64,
     /// Term of the leader that took the snapshot.
-    pub(super) term: u64,
+    pub term: u64,
     /// Size in bytes.
-    pub(super) size: usize,
+    pub size: usize,
     /// SHA-256 checksum.
-    pub(super) sha256: String,
+    pub sha256: String,
     /// Where the snapshot is.
-    pub(super) location: String,
+    pub location: String,
     /// Of a restore: the name of the snapshot without directory or prefix.
-    pub(super) file: Option<String>,
+    pub file: Option<String>,
     /// Of a restore: when the snapshot was taken.
-    pub(super) taken: Option<Timestamp>,
+    pub taken: Option<Timestamp>,
     /// Old snapshots that were deleted.
-    pub(super) deleted: Vec<String>,
+    pub deleted: Vec<String>,
     /// The locations that could not be deleted, each with its error.
-    pub(super) not_deleted: Vec<(String, String)>,
+    pub not_deleted: Vec<(String, String)>,
     /// Number of objects in a Consul snapshot that were not restored.
-    pub(super) left_out: usize,
+    pub left_out: usize,
 }
 
 impl Report {
     /// Whether the report has room to list another old snapshot, even if its deletion fails.
-    pub(super) fn has_room_for(&self, location: &str) -> bool {
+    pub fn has_room_for(&self, location: &str) -> bool {
         let mut longest = self.clone();
         let error = "x".repeat(TEXT_BYTES_MIN);
         longest.not_deleted.push((location.to_owned(), error));
@@ -55,7 +52,7 @@ impl Report {
     }
 
     /// Records a location that could not be deleted.
-    pub(super) fn add_not_deleted(&mut self, location: &str, error: &str) {
+    pub fn add_not_deleted(&mut self, location: &str, error: &str) {
         let location = if self.has_room_for(location) {
             location.to_owned()
         } else {
@@ -64,16 +61,8 @@ impl Report {
         self.not_deleted.push((location, error.to_owned()));
     }
 
-    /// Writes the report for the program that passed `-report`.
-    pub(super) fn write(&self, file: Option<&Path>) -> Result<(), Failure> {
-        match file {
-            Some(file) => write_text(file, &self.json()),
-            None => Ok(()),
-        }
-    }
-
     /// Encodes the report, shortening its texts only as much as needed to fit.
-    fn json(&self) -> String {
+    pub fn json(&self) -> String {
         let lengths = [usize::MAX, 1024, 512, 256, 128];
         let mut reports = lengths.into_iter().map(|bytes| self.encode(bytes));
         reports
@@ -108,34 +97,16 @@ impl Report {
     }
 }
 
-/// Writes the report of a command that succeeded.
-pub(crate) fn write_text(file: &Path, text: &str) -> Result<(), Failure> {
-    let failed = format!("Error writing the report to {}", file.display());
-    fs::write(file, text).map_err(Failure::because(&failed))
+/// The report of a job that failed: its error, as one line. Without a report, the kubelet would use the last 2,048 bytes of the
+/// log, which may lack the beginning of a long message.
+pub fn failure(error: &str) -> String {
+    shorten(&escape::line(error), BYTES_MAX)
 }
 
-/// Writes a job's error to the report file, as one line. Without a report, the kubelet would use the last 2,048 bytes of the log,
-/// which may lack the beginning of a long message.
-pub(crate) fn write_failure(file: Option<&Path>, result: &CommandResult) {
-    let (Some(file), Err(Failure::Message(text) | Failure::Usage(text))) = (file, result) else {
-        return;
-    };
-    // Ignore errors: the message is also in the log.
-    let _ = fs::write(file, shorten(&escape::line(text), BYTES_MAX));
-}
-
-/// Writes the error of a restore that cannot have changed the cluster, so that the operator may try again.
-pub(super) fn write_unchanged(file: Option<&Path>, failure: &Failure) {
-    let text = match failure {
-        Failure::Message(text) | Failure::Usage(text) => text.clone(),
-        Failure::Output(error) => format!("cannot write the output: {error}"),
-    };
+/// The report of a failed restore that cannot have changed the cluster, so that the operator may try again.
+pub fn unchanged(error: &str) -> String {
     let report = |text: &str| json!({"Unchanged": true, "Error": text}).to_string();
-    let text = shorten(&escape::line(&text), BYTES_MAX - report("").len());
-    if let Some(file) = file {
-        // Ignore errors: the message is also in the log.
-        let _ = fs::write(file, report(&text));
-    }
+    report(&shorten(&escape::line(error), BYTES_MAX - report("").len()))
 }
 
 /// Shortens a text so that it takes at most `bytes_max` in a JSON string. Cuts the middle, because an error starts with the
@@ -271,10 +242,8 @@ mod tests {
 
     #[test]
     fn termination_message_of_an_unchanged_cluster_is_json_within_the_size_limit() {
-        let file = tempfile::NamedTempFile::new().expect("a file");
         for character in CHARACTERS {
-            write_unchanged(Some(file.path()), &Failure::Message(character.repeat(5000)));
-            let text = fs::read_to_string(&file).expect("a report");
+            let text = unchanged(&character.repeat(5000));
             assert!(text.len() <= BYTES_MAX, "{} bytes", text.len());
             let value: Value = serde_json::from_str(&text).expect("JSON");
             assert_eq!(value["Unchanged"], true);
@@ -283,18 +252,11 @@ mod tests {
 
     #[test]
     fn termination_message_of_a_failure_is_one_line_within_the_size_limit() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let file = folder.path().join("report");
         let text = format!("Error saving snapshot: {}\nAccessDenied", "x".repeat(5000));
-        write_failure(Some(&file), &Err(Failure::Message(text)));
-        let written = fs::read_to_string(&file).expect("a report");
+        let written = failure(&text);
         assert!(written.len() <= BYTES_MAX, "{} bytes", written.len());
         assert!(written.starts_with("Error saving snapshot: x"), "{written}");
         assert!(written.ends_with("AccessDenied"), "{written}");
         assert_eq!(written.lines().count(), 1);
-
-        // On success, `write_failure` leaves the existing report unchanged.
-        write_failure(Some(&file), &Ok(0));
-        assert_eq!(fs::read_to_string(&file).expect("a report"), written);
     }
 }

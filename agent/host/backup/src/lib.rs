@@ -8,6 +8,7 @@
 mod contents;
 mod destination;
 mod error;
+pub mod job_report;
 mod listing;
 mod location;
 mod retry;

@@ -14,3 +14,4 @@ pub mod process;
 pub mod proxy_config;
 pub mod redirection;
 pub mod troubleshoot;
+pub mod xds_discovery;

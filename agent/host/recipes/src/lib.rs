@@ -6,6 +6,7 @@
 //! May use the group `host` and those below it: `cluster`, `data`, `client`, `base`.
 
 pub mod child_process;
+pub mod debug;
 pub mod difference;
 pub mod kv;
 pub mod lock;
@@ -14,4 +15,5 @@ pub mod prefix_restore;
 pub mod remote_exec;
 pub mod snapshot_agent;
 pub mod token_renewal;
+pub mod token_sink;
 pub mod watch;

@@ -6,6 +6,8 @@
 use std::pin::pin;
 use std::time::Duration;
 
+use jiff::Timestamp;
+use serde_json::Value;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use agent_env::{Backoff, OsRandom};
@@ -26,6 +28,18 @@ pub struct Token {
     pub secret: String,
     /// `None` if the token does not expire.
     pub lifetime: Option<Duration>,
+}
+
+impl Token {
+    /// Reads the response to a login. Both of its times come from the server, so the local clock need not agree with it.
+    pub fn from_response(response: &Value) -> Self {
+        let time = |key: &str| response[key].as_str()?.parse::<Timestamp>().ok();
+        let lifetime = time("ExpirationTime").zip(time("CreateTime"));
+        Self {
+            secret: response["SecretID"].as_str().unwrap_or_default().to_owned(),
+            lifetime: lifetime.and_then(|(end, start)| end.duration_since(start).try_into().ok()),
+        }
+    }
 }
 
 /// The requests and the sink file. Errors are messages for the user. Tests use a fake.
@@ -238,5 +252,15 @@ mod tests {
 
         assert_eq!(fake.logins, [0]);
         assert_eq!(fake.logouts["earlier"], 3600);
+    }
+
+    #[test]
+    fn lifetime_is_the_time_from_creation_to_expiration() {
+        let mut response = serde_json::json!({"CreateTime": "2020-01-01T12:00:00.5+02:00"});
+        assert_eq!(Token::from_response(&response).lifetime, None);
+
+        response["ExpirationTime"] = "2020-01-01T11:00:00.5Z".into();
+        let hour = Duration::from_secs(3600);
+        assert_eq!(Token::from_response(&response).lifetime, Some(hour));
     }
 }

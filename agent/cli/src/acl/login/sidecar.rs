@@ -1,19 +1,18 @@
-//! `agent login -renew`: the requests, files and signals of the [renewal](token_renewal).
+//! `agent login -renew`: runs the [renewal](token_renewal) with the connection flags and the output of the command.
 
 use std::fs;
-use std::io;
 use std::time::Duration;
 
 use hyper::StatusCode;
-use jiff::Timestamp;
 use serde_json::{Map, Value};
 
-use super::{Call, LoginFlags, exchange, text, write};
+use super::{Call, LoginFlags, exchange, text};
 use crate::{CommandResult, Failure, Io};
 use agent_client::api::{self, Request};
 use agent_client::{Client, Error};
 use agent_recipes::child_process::StopSignals;
 use agent_recipes::token_renewal::{self, Logins, Token};
+use agent_recipes::token_sink;
 
 /// Timeout of a request. It covers an election, and leaves time for the logout within the grace period of a pod.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(10);
@@ -41,8 +40,7 @@ pub(super) async fn run(
 
     let mut signals =
         StopSignals::listen().map_err(Failure::because("Error listening for signals"))?;
-    let inherited = agent_env::text_file::read(sink).ok();
-    let inherited = inherited.filter(|secret| uuid::Uuid::try_parse(secret).is_ok());
+    let inherited = token_sink::read(sink);
     let mut sidecar = Sidecar { flags, meta, io };
     token_renewal::run(&mut sidecar, inherited, signals.next())
         .await
@@ -88,24 +86,23 @@ impl Logins for Sidecar<'_, '_> {
             client: self.client()?,
             params: flags.server.params(),
         };
-        let token = exchange(flags, self.meta.clone(), &call)
+        let response = exchange(flags, self.meta.clone(), &call)
             .await
             .map_err(Failure::into_text)?;
 
-        let secret = text(&token, "SecretID").to_owned();
+        let token = Token::from_response(&response);
         let sink = &flags.token_sink_file;
-        if let Err(error) = replace(sink, &secret) {
+        if let Err(error) = token_sink::replace(sink, &token.secret) {
             // Each retry would otherwise leave an unused token. The write error is the one to report.
-            let _ = self.log_out(&secret).await;
+            let _ = self.log_out(&token.secret).await;
             return Err(format!("Error writing token to {sink}: {error}"));
         }
 
-        let accessor = text(&token, "AccessorID");
+        let accessor = text(&response, "AccessorID");
         self.log(&format!(
             "Wrote the token with accessor ID {accessor} to {sink}"
         ));
-        let lifetime = lifetime(&token);
-        Ok(Token { secret, lifetime })
+        Ok(token)
     }
 
     async fn is_valid(&mut self, secret: &str) -> Result<bool, String> {
@@ -121,47 +118,5 @@ impl Logins for Sidecar<'_, '_> {
 
     fn log(&mut self, text: &str) {
         self.io.warn(text);
-    }
-}
-
-/// The lifetime of a token. Both times come from the server, so the local clock need not agree with it.
-fn lifetime(token: &Value) -> Option<Duration> {
-    let time = |key| text(token, key).parse::<Timestamp>().ok();
-    let lifetime = time("ExpirationTime")?.duration_since(time("CreateTime")?);
-    Duration::try_from(lifetime).ok()
-}
-
-/// Replaces the sink file atomically, so that a reader never sees an empty or partial token.
-fn replace(sink: &str, secret: &str) -> io::Result<()> {
-    let temporary = format!("{sink}.tmp");
-    write(&temporary, secret)?;
-    fs::rename(temporary, sink)
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn lifetime_is_the_time_from_creation_to_expiration() {
-        let mut token = json!({"CreateTime": "2020-01-01T12:00:00.5+02:00"});
-        assert_eq!(lifetime(&token), None);
-
-        token["ExpirationTime"] = json!("2020-01-01T11:00:00.5Z");
-        assert_eq!(lifetime(&token), Some(Duration::from_secs(3600)));
-    }
-
-    #[test]
-    fn reader_of_the_old_file_gets_the_whole_old_token() {
-        let directory = tempfile::tempdir().unwrap();
-        let sink = directory.path().join("token").display().to_string();
-        replace(&sink, "old").unwrap();
-        let reader = fs::File::open(&sink).unwrap();
-        replace(&sink, "new").unwrap();
-
-        assert_eq!(io::read_to_string(reader).unwrap(), "old");
-        assert_eq!(fs::read_to_string(&sink).unwrap(), "new");
     }
 }

@@ -1,25 +1,13 @@
-//! Determines the address of the agent's gRPC port for Envoy, and whether it uses TLS.
-
-use std::net::SocketAddr;
-use std::time::Duration;
-
-use hyper::StatusCode;
-use serde_json::Value;
-use tokio::net::{TcpStream, UnixStream};
+//! Checks the flags for the address of the agent's gRPC port and its CA.
 
 use super::flags::Flags;
 use super::read_ca;
 use crate::api::flag_or_variable;
 use crate::{Failure, Io};
-use agent_client::{Address, Client, api};
+use agent_client::{Address, Client};
 use agent_envoy::bootstrap::{EnvoyAddress, XdsServer};
 use agent_envoy::host_port;
-
-/// The conventional port of gRPC without TLS.
-const DEFAULT_PORT: u16 = 8502;
-
-/// Timeout of the reachability test. It is short, because the test delays Envoy's start.
-const DIAL_TIMEOUT: Duration = Duration::from_secs(3);
+use agent_envoy::xds_discovery::{self, Discovered};
 
 /// Determines the xDS server from the flags, or else by asking the agent.
 pub(super) async fn find(
@@ -79,14 +67,7 @@ pub(super) async fn find(
 
 /// Warns if nothing listens at the address. Envoy starts anyway, and retries.
 pub(super) async fn warn_if_unreachable(address: &EnvoyAddress, io: &mut Io<'_>) {
-    let dial = async {
-        match address {
-            EnvoyAddress::Socket(address) => TcpStream::connect(address).await.map(drop),
-            EnvoyAddress::Pipe(path) => UnixStream::connect(path).await.map(drop),
-        }
-    };
-    let dialed = tokio::time::timeout(DIAL_TIMEOUT, dial).await;
-    if let Err(error) = dialed.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+    if let Err(error) = xds_discovery::dial(address).await {
         io.warn(format!(
             "There was an error dialing the xDS address {address}: {error}"
         ));
@@ -105,84 +86,14 @@ fn http_ca(flags: &Flags, io: &Io<'_>) -> Result<String, Failure> {
 
 /// Asks the agent for the URL of its gRPC port. If the token may not ask, guesses an address, which has no scheme.
 async fn discover(client: &Client, io: &mut Io<'_>) -> Result<String, Failure> {
-    let host = match client.address() {
-        Address::Tcp { host, .. } | Address::Tls { host, .. } => host.as_str(),
-        Address::Unix(_) => "localhost",
-    };
-    match client.send(&api::agent::self_()).await {
-        Ok(agent) => reported_url(&agent, host).ok_or_else(|| {
-            let text = "Error looking up xDS port: agent has grpc disabled. Set ports.grpc or ports.grpc_tls in its configuration.";
-            Failure::Message(text.to_owned())
-        }),
-        Err(agent_client::Error::Status {
-            status: StatusCode::FORBIDDEN,
-            body,
-        }) if body.contains("Permission denied") => {
-            let url = Address::host_and_port(host, DEFAULT_PORT);
+    let discovered = xds_discovery::discover(client).await;
+    match discovered.map_err(Failure::because("Error looking up xDS port"))? {
+        Discovered::Url(url) => Ok(url),
+        Discovered::Guess(address) => {
             io.warn(format!(
-                "-grpc-addr not provided, and the token lacks agent:read to discover it. Defaulting to {url}"
+                "-grpc-addr not provided, and the token lacks agent:read to discover it. Defaulting to {address}"
             ));
-            Ok(url)
-        }
-        Err(error) => Err(Failure::because("Error looking up xDS port")(error)),
-    }
-}
-
-/// Extracts the URL of the gRPC port from `/v1/agent/self`, preferring TLS. The URL uses the host of the HTTP API, unless gRPC
-/// does not listen on that host.
-fn reported_url(agent: &Value, http_host: &str) -> Option<String> {
-    let listeners = [
-        ("https", "TLS", "GRPCTLSAddrs"),
-        ("http", "Plaintext", "GRPCAddrs"),
-    ];
-    listeners.into_iter().find_map(|(scheme, port, addresses)| {
-        let port = u16::try_from(agent["xDS"]["Ports"][port].as_u64()?).ok();
-        let port = port.filter(|port| *port != 0)?;
-        let urls = agent["DebugConfig"][addresses].as_array().into_iter();
-        let urls: Vec<&str> = urls.flatten().filter_map(Value::as_str).collect();
-        let sockets: Vec<SocketAddr> = urls
-            .iter()
-            .filter_map(|url| url.strip_prefix("tcp://")?.parse().ok())
-            .collect();
-        let is_on_http_host = sockets
-            .iter()
-            .any(|socket| socket.ip().is_unspecified() || Ok(socket.ip()) == http_host.parse());
-        let pipe = urls.iter().find(|url| url.starts_with("unix://"));
-        Some(match (sockets.first(), pipe) {
-            (Some(socket), _) if !is_on_http_host => format!("{scheme}://{socket}"),
-            (None, Some(pipe)) => (*pipe).to_owned(),
-            _ => format!("{scheme}://{}", Address::host_and_port(http_host, port)),
-        })
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use serde_json::json;
-
-    #[test]
-    fn discovered_xds_address_prefers_the_tls_port_and_the_host_of_the_http_api() {
-        let url = |plain: i32, tls: i32, addresses: Value| {
-            let agent = json!({
-                "xDS": {"Ports": {"Plaintext": plain, "TLS": tls}},
-                "DebugConfig": {"GRPCAddrs": addresses},
-            });
-            reported_url(&agent, "10.0.0.1").unwrap_or_default()
-        };
-        assert_eq!(url(-1, -1, json!([])), "");
-        assert_eq!(url(1, 2, json!([])), "https://10.0.0.1:2");
-        for (addresses, wanted) in [
-            (json!(null), "http://10.0.0.1:1"),
-            (json!(["tcp://0.0.0.0:1"]), "http://10.0.0.1:1"),
-            (json!(["tcp://[::1]:1"]), "http://[::1]:1"),
-            (
-                json!(["tcp://[::1]:1", "tcp://10.0.0.1:1"]),
-                "http://10.0.0.1:1",
-            ),
-            (json!(["unix:///run/grpc"]), "unix:///run/grpc"),
-        ] {
-            assert_eq!(url(1, -1, addresses), wanted);
+            Ok(address)
         }
     }
 }

@@ -9,7 +9,7 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 
 /// The path of a directory's archive, which is next to the directory.
-pub(super) fn path_of(folder: &Path) -> PathBuf {
+pub fn path_of(folder: &Path) -> PathBuf {
     // Drop a trailing slash, which would put the archive inside the directory that is then deleted.
     let mut name = folder.components().as_path().as_os_str().to_owned();
     name.push(".tar.gz");
@@ -17,7 +17,10 @@ pub(super) fn path_of(folder: &Path) -> PathBuf {
 }
 
 /// Creates the archive for its owner only, and deletes the directory once the archive is complete.
-pub(super) fn create(folder: &Path) -> io::Result<()> {
+///
+/// # Errors
+/// The archive cannot be written, or the directory cannot be deleted.
+pub fn create(folder: &Path) -> io::Result<()> {
     let path = path_of(folder);
     let mut temporary = path.clone().into_os_string();
     temporary.push(".tmp");
