@@ -1,5 +1,5 @@
-//! Scenarios for client agents: the leader is partitioned, the client's node is removed from the catalog, or a token loses a
-//! permission.
+//! Scenarios for client agents: the leader is partitioned, the client's node is removed from the catalog, a token loses a
+//! permission, or a server lacks a new token.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -60,15 +60,7 @@ pub(crate) fn removed_client_returns(seed: u64) -> u64 {
 /// cache still stops serving the hidden instances within a minute.
 pub(crate) fn permission_is_revoked_between_refreshes(seed: u64) -> u64 {
     const CACHED: &str = "/v1/health/service/web?cached&token=5d2c8a34-1f0e-49f1-8d0f-6a7b9c3e4d21";
-    let acl =
-        format!(r#", "acl": {{"enabled": true, "tokens": {{"initial_management": "{ROOT}"}}}}"#);
-    let mut cluster = Cluster::new(seed, 4);
-    form(&mut cluster, &SERVERS, &acl);
-    cluster.start(4, CLIENT);
-    cluster.wait_for_writes(4);
-    // The default clients would only slow down the wait.
-    cluster.shared.stopped.set(true);
-    cluster.shared.counter.stopped.set(true);
+    let mut cluster = quiet_cluster_with_acls(seed);
 
     let policy = |access: &str| json!({"Name": "team", "Rules": format!(r#"service "web" {{ policy = "{access}" }}"#)});
     let instance =
@@ -101,6 +93,48 @@ pub(crate) fn permission_is_revoked_between_refreshes(seed: u64) -> u64 {
         !body.contains("web")
     });
     cluster.digest()
+}
+
+/// A client writes with a new token, and reaches only a follower that lacks the token. The follower must not refuse the write,
+/// which succeeds when the partition ends.
+pub(crate) fn follower_lacks_new_token(seed: u64) -> u64 {
+    let mut cluster = quiet_cluster_with_acls(seed);
+    let leader = cluster.leader().expect("writes need a leader");
+    // `put` needs the first server.
+    let (follower, other) = if leader == 2 { (3, 2) } else { (2, 3) };
+    cluster.partition(&[follower, 4], &[1, other]);
+
+    let token = json!({"Policies": [{"Name": "global-management"}]});
+    let token = put(&mut cluster, "/v1/acl/token", &token);
+    let secret = token["SecretID"].as_str().expect("a secret");
+    let api = cluster.client(4).with_token(secret).expect("a valid token");
+    let is_done = Rc::new(Cell::new(false));
+    let done = Rc::clone(&is_done);
+    cluster.spawn(4, async move {
+        let written = api.put_json::<bool>("/v1/kv/new", "1".into()).await;
+        assert!(written.expect("the new token is accepted"));
+        done.set(true);
+    });
+
+    cluster.run(seconds(5));
+    cluster.net.heal_all();
+    cluster.wait_until("the write ends", |_| {
+        is_done.get().then_some(()).ok_or("no response".to_owned())
+    });
+    cluster.digest()
+}
+
+/// Three servers with ACLs, and a client. The default clients are stopped, because they would only slow down the waits.
+fn quiet_cluster_with_acls(seed: u64) -> Cluster {
+    let acl =
+        format!(r#", "acl": {{"enabled": true, "tokens": {{"initial_management": "{ROOT}"}}}}"#);
+    let mut cluster = Cluster::new(seed, 4);
+    form(&mut cluster, &SERVERS, &acl);
+    cluster.start(4, CLIENT);
+    cluster.wait_for_writes(4);
+    cluster.shared.stopped.set(true);
+    cluster.shared.counter.stopped.set(true);
+    cluster
 }
 
 /// Sends a PUT with the management token to the first server, and returns the response.

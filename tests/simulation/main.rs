@@ -103,6 +103,10 @@ const SCENARIOS: &[(&str, Scenario)] = &[
         client_agents::permission_is_revoked_between_refreshes,
     ),
     (
+        "follower_lacks_new_token",
+        client_agents::follower_lacks_new_token,
+    ),
+    (
         "client_follows_new_leader",
         client_agents::client_follows_new_leader,
     ),
@@ -178,6 +182,10 @@ const SCENARIOS: &[(&str, Scenario)] = &[
     (
         "intact_server_returns_during_election",
         swarm::intact_server_returns_during_election,
+    ),
+    (
+        "intact_server_is_slow_to_answer",
+        swarm::intact_server_is_slow_to_answer,
     ),
     ("follower_disk_stalls", swarm::follower_disk_stalls),
     ("swarm", swarm::swarm),
@@ -259,10 +267,10 @@ const OLD_BUGS: &[ExpectedFailure] = &[
         seeds: 6..7,
     },
     ExpectedFailure {
-        scenario: "writes",
+        scenario: "follower_lacks_new_token",
         bug: Some("lagging_denial"),
-        message: "broken: wrong-answer",
-        seeds: 15..16,
+        message: "the new token is accepted",
+        seeds: 0..3,
     },
     ExpectedFailure {
         scenario: "writes",
@@ -397,10 +405,10 @@ const OLD_BUGS: &[ExpectedFailure] = &[
         seeds: 0..12,
     },
     ExpectedFailure {
-        scenario: "swarm",
+        scenario: "intact_server_is_slow_to_answer",
         bug: Some("no_roll_call"),
         message: "without committed entry",
-        seeds: 123..124,
+        seeds: 0..3,
     },
     ExpectedFailure {
         scenario: "intact_server_returns_during_election",

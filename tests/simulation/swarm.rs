@@ -175,6 +175,12 @@ pub(crate) fn intact_server_returns_during_election(seed: u64) -> u64 {
     run_plan(seed, &plan.parse().expect("a plan"))
 }
 
+/// Two servers are rolled back while the intact server is frozen for a few seconds. They must wait for it.
+pub(crate) fn intact_server_is_slow_to_answer(seed: u64) -> u64 {
+    let plan = "servers=3; 0 back-up n1+n2 0; 3000 roll-back n1+n2 131; 3000 freeze n3 4000";
+    run_plan(seed, &plan.parse().expect("a plan"))
+}
+
 /// A follower's disk stalls. The follower still responds to heartbeats, and lags by only a few entries.
 pub(crate) fn follower_disk_stalls(seed: u64) -> u64 {
     let plan = "servers=3 star; 100 stall-disk n2 27000";
