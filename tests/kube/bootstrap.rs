@@ -201,13 +201,17 @@ fn a_bootstrap_survives_killing_the_operator_at_every_step() {
             .then_some(())
             .ok_or(format!("{}: {}", status["phase"], status["message"]))
     });
-    for step in [
-        "BootstrapReserved",
-        "StartServers",
-        "RestartWithoutBootstrap",
+
+    // A kill between a step and its Event loses that Event. The next operator then reports the step's result.
+    for (step, result) in [
+        ("BootstrapReserved", "FirstServerStarted"),
+        ("StartServers", "ServerStarted"),
+        ("RestartWithoutBootstrap", "Bootstrapped"),
     ] {
         assert!(
-            killed_at.iter().any(|(reason, _)| reason == step),
+            killed_at
+                .iter()
+                .any(|(reason, _)| reason == step || reason == result),
             "not killed after {step}: {killed_at:?}"
         );
     }
