@@ -65,12 +65,12 @@ pub(crate) fn permission_is_revoked_between_refreshes(seed: u64) -> u64 {
     let policy = |access: &str| json!({"Name": "team", "Rules": format!(r#"service "web" {{ policy = "{access}" }}"#)});
     let instance =
         |node: &str| json!({"Node": node, "Address": "10.9.0.1", "Service": {"Service": "web"}});
-    let created = put(&mut cluster, "/v1/acl/policy", &policy("read"));
+    let created = put(&mut cluster, 1, "/v1/acl/policy", &policy("read"));
     let policy_path = format!("/v1/acl/policy/{}", created["ID"].as_str().expect("an ID"));
     let (_, secret) = CACHED.rsplit_once('=').expect("a token");
     let token = json!({"SecretID": secret, "Policies": [{"Name": "team"}]});
-    put(&mut cluster, "/v1/acl/token", &token);
-    put(&mut cluster, "/v1/catalog/register", &instance("first"));
+    put(&mut cluster, 1, "/v1/acl/token", &token);
+    put(&mut cluster, 1, "/v1/catalog/register", &instance("first"));
     wait_for_response(&mut cluster, 4, seconds(5), CACHED, |body| {
         body.contains("first")
     });
@@ -80,11 +80,11 @@ pub(crate) fn permission_is_revoked_between_refreshes(seed: u64) -> u64 {
     for server in SERVERS {
         cluster.net.cut_oneway(ip(4), ip(server));
     }
-    put(&mut cluster, "/v1/catalog/register", &instance("second"));
+    put(&mut cluster, 1, "/v1/catalog/register", &instance("second"));
     wait_for_response(&mut cluster, 4, seconds(1), CACHED, |body| {
         body.contains("second")
     });
-    put(&mut cluster, &policy_path, &policy("deny"));
+    put(&mut cluster, 1, &policy_path, &policy("deny"));
     cluster.run(Duration::from_millis(100));
     cluster.net.heal_all();
 
@@ -95,17 +95,19 @@ pub(crate) fn permission_is_revoked_between_refreshes(seed: u64) -> u64 {
     cluster.digest()
 }
 
-/// A client writes with a new token, and reaches only a follower that lacks the token. The follower must not refuse the write,
-/// which succeeds when the partition ends.
-pub(crate) fn follower_lacks_new_token(seed: u64) -> u64 {
+/// A client writes with a new token, and reaches only the former leader, which lacks the token. That server must not refuse the
+/// write, which succeeds when the partition ends.
+pub(crate) fn former_leader_lacks_new_token(seed: u64) -> u64 {
     let mut cluster = quiet_cluster_with_acls(seed);
-    let leader = cluster.leader().expect("writes need a leader");
-    // `put` needs the first server.
-    let (follower, other) = if leader == 2 { (3, 2) } else { (2, 3) };
-    cluster.partition(&[follower, 4], &[1, other]);
+    // A write in flight would tell the client that the leader has changed.
+    cluster.run(seconds(1));
+    let old = cluster.leader().expect("writes need a leader");
+    let others: Vec<u8> = SERVERS.into_iter().filter(|host| *host != old).collect();
+    cluster.partition(&[old, 4], &others);
+    cluster.wait_for_leader(&others);
 
     let token = json!({"Policies": [{"Name": "global-management"}]});
-    let token = put(&mut cluster, "/v1/acl/token", &token);
+    let token = put(&mut cluster, others[0], "/v1/acl/token", &token);
     let secret = token["SecretID"].as_str().expect("a secret");
     let api = cluster.client(4).with_token(secret).expect("a valid token");
     let is_done = Rc::new(Cell::new(false));
@@ -116,7 +118,7 @@ pub(crate) fn follower_lacks_new_token(seed: u64) -> u64 {
         done.set(true);
     });
 
-    cluster.run(seconds(5));
+    cluster.run(seconds(2));
     cluster.net.heal_all();
     cluster.wait_until("the write ends", |_| {
         is_done.get().then_some(()).ok_or("no response".to_owned())
@@ -137,13 +139,18 @@ fn quiet_cluster_with_acls(seed: u64) -> Cluster {
     cluster
 }
 
-/// Sends a PUT with the management token to the first server, and returns the response.
-fn put(cluster: &mut Cluster, path: &str, body: &Value) -> Value {
-    let api = cluster.client(1).with_token(ROOT).expect("a valid token");
+/// Sends a PUT with the management token to a host, and returns the response.
+fn put(cluster: &mut Cluster, host: u8, path: &str, body: &Value) -> Value {
+    let api = cluster
+        .client(host)
+        .with_token(ROOT)
+        .expect("a valid token");
     let path = path.to_owned();
     let body = body.to_string().into();
     let request = async move { api.put_json(&path, body).await };
-    cluster.complete(1, seconds(5), request).expect("a success")
+    cluster
+        .complete(host, seconds(5), request)
+        .expect("a success")
 }
 
 /// Waits until the service `web` is in the catalog if `is_wanted` is true, or absent from it otherwise.

@@ -103,8 +103,8 @@ const SCENARIOS: &[(&str, Scenario)] = &[
         client_agents::permission_is_revoked_between_refreshes,
     ),
     (
-        "follower_lacks_new_token",
-        client_agents::follower_lacks_new_token,
+        "former_leader_lacks_new_token",
+        client_agents::former_leader_lacks_new_token,
     ),
     (
         "client_follows_new_leader",
@@ -267,7 +267,7 @@ const OLD_BUGS: &[ExpectedFailure] = &[
         seeds: 6..7,
     },
     ExpectedFailure {
-        scenario: "follower_lacks_new_token",
+        scenario: "former_leader_lacks_new_token",
         bug: Some("lagging_denial"),
         message: "the new token is accepted",
         seeds: 0..3,
