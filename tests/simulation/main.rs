@@ -23,8 +23,8 @@
 //! `bugs/run`, a part of `make soak`, tests the simulation itself. It builds a copy of the sources with the patches in
 //! `bugs/` and runs it with `--old-bugs`: each bug must make one of its seeds fail with the expected message
 //! ([`OLD_BUGS`]). The bugs are patches because the agent must not contain them, not even behind a feature or a `cfg`,
-//! which a build of the whole workspace could enable. An environment variable selects the bug, so that one build (a
-//! minute) is enough.
+//! which a build of the whole workspace could enable. An environment variable selects the bug, so that one build is
+//! enough.
 //!
 //! More bugs that were reintroduced by hand:
 //!
