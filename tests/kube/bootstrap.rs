@@ -202,16 +202,15 @@ fn a_bootstrap_survives_killing_the_operator_at_every_step() {
             .ok_or(format!("{}: {}", status["phase"], status["message"]))
     });
 
-    // A kill between a step and its Event loses that Event. The next operator then reports the step's result.
+    let was_killed_at = |wanted: &str| killed_at.iter().any(|(reason, _)| reason == wanted);
+    assert!(was_killed_at("BootstrapReserved"), "{killed_at:?}");
+    // After that first kill, another can fall between a step and its Event. The next operator then reports the step's result.
     for (step, result) in [
-        ("BootstrapReserved", "FirstServerStarted"),
         ("StartServers", "ServerStarted"),
         ("RestartWithoutBootstrap", "Bootstrapped"),
     ] {
         assert!(
-            killed_at
-                .iter()
-                .any(|(reason, _)| reason == step || reason == result),
+            was_killed_at(step) || was_killed_at(result),
             "not killed after {step}: {killed_at:?}"
         );
     }
