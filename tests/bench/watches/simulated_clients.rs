@@ -22,6 +22,9 @@ const LIST: List = List::Instances(2000);
 const CHANGE_INTERVAL: Duration = Duration::from_millis(100);
 const CHANGES: usize = 200;
 
+/// The clients share one thread. If all of them decoded their first list at once, the last ones would time out while connecting.
+const STARTING_AT_ONCE: u64 = 50;
+
 /// An index, and when it was written or received.
 #[derive(Clone, Copy)]
 struct Event {
@@ -48,15 +51,18 @@ pub(super) fn measure(server: &Agent) -> [Row; 2] {
     let mut runtime = Builder::new_multi_thread();
     let runtime = runtime.worker_threads(1).enable_all().build();
     let runtime = runtime.expect("a runtime");
-    let tasks: Vec<_> = (0..clients)
-        .map(|_| runtime.spawn(watch(address, progress.clone())))
-        .collect();
-    eventually("all clients have the list", || {
-        let started = progress.started_clients.load(Ordering::Relaxed);
-        (started == clients)
-            .then_some(())
-            .ok_or(started.to_string())
-    });
+    let mut tasks = Vec::new();
+    for spawned in 1..=clients {
+        tasks.push(runtime.spawn(watch(address, progress.clone())));
+        if spawned % STARTING_AT_ONCE == 0 || spawned == clients {
+            eventually("the clients have the list", || {
+                let started = progress.started_clients.load(Ordering::Relaxed);
+                (started == spawned)
+                    .then_some(())
+                    .ok_or(started.to_string())
+            });
+        }
+    }
 
     let cpu = CpuMark::of(server.pid());
     let begun = Instant::now();
