@@ -4363,7 +4363,7 @@ spec:
                     description: |-
                       Take a snapshot before the servers change to another image, and before they are scaled down.
                       Requires a ConsulSnapshotSchedule that is not suspended, and uses that schedule's destination.
-                      Default: true for new clusters.
+                      Default: true.
                     nullable: true
                     type: boolean
                 type: object
@@ -6569,7 +6569,7 @@ metadata:
   labels:
     app.kubernetes.io/name: consulcluster-operator
     app.kubernetes.io/instance: consulcluster-operator
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -6578,7 +6578,7 @@ metadata:
   labels:
     app.kubernetes.io/name: consulcluster-operator
     app.kubernetes.io/instance: consulcluster-operator
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
 rules:
   - apiGroups: [consulcluster.dev]
     resources: [consulclusters]
@@ -6702,7 +6702,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     app.kubernetes.io/name: consulcluster-operator
     app.kubernetes.io/instance: consulcluster-operator
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
 rules:
   - apiGroups: [consulcluster.dev]
     resources:
@@ -6732,7 +6732,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
     app.kubernetes.io/name: consulcluster-operator
     app.kubernetes.io/instance: consulcluster-operator
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
 rules:
   - apiGroups: [consulcluster.dev]
     resources:
@@ -6758,7 +6758,7 @@ metadata:
   labels:
     app.kubernetes.io/name: consulcluster-operator
     app.kubernetes.io/instance: consulcluster-operator
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -6777,7 +6777,7 @@ metadata:
   labels:
     app.kubernetes.io/name: consulcluster-operator
     app.kubernetes.io/instance: consulcluster-operator
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -6799,7 +6799,7 @@ metadata:
   labels:
     app.kubernetes.io/name: consulcluster-operator
     app.kubernetes.io/instance: consulcluster-operator
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -6818,7 +6818,7 @@ metadata:
   labels:
     app.kubernetes.io/name: consulcluster-operator
     app.kubernetes.io/instance: consulcluster-operator
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
 spec:
   selector:
     app.kubernetes.io/name: consulcluster-operator
@@ -6836,7 +6836,7 @@ metadata:
   labels:
     app.kubernetes.io/name: consulcluster-operator
     app.kubernetes.io/instance: consulcluster-operator
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
 spec:
   replicas: 1
   # The old pod releases the Lease when it ends, so a second one would not help during an update.
@@ -6866,12 +6866,12 @@ spec:
       terminationGracePeriodSeconds: 30
       containers:
         - name: operator
-          image: "ghcr.io/consulcluster/operator:0.8.0"
+          image: "ghcr.io/consulcluster/operator:0.9.0"
           imagePullPolicy: IfNotPresent
           args: [run, --lease-name, consulcluster-operator]
           env:
             - name: OPERATOR_AGENT_IMAGE
-              value: "ghcr.io/consulcluster/agent:0.8.0"
+              value: "ghcr.io/consulcluster/agent:0.9.0"
             - name: OPERATOR_LEADER_ELECT
               value: "true"
             - name: OPERATOR_LOG

@@ -8,7 +8,7 @@ metadata:
   labels:
     app.kubernetes.io/name: consulcluster-operator
     app.kubernetes.io/instance: consulcluster-operator
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -17,7 +17,7 @@ metadata:
   labels:
     app.kubernetes.io/name: consulcluster-operator
     app.kubernetes.io/instance: consulcluster-operator
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
 rules:
   - apiGroups: [consulcluster.dev]
     resources: [consulclusters]
@@ -141,7 +141,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     app.kubernetes.io/name: consulcluster-operator
     app.kubernetes.io/instance: consulcluster-operator
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
 rules:
   - apiGroups: [consulcluster.dev]
     resources:
@@ -171,7 +171,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
     app.kubernetes.io/name: consulcluster-operator
     app.kubernetes.io/instance: consulcluster-operator
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
 rules:
   - apiGroups: [consulcluster.dev]
     resources:
@@ -197,7 +197,7 @@ metadata:
   labels:
     app.kubernetes.io/name: consulcluster-operator
     app.kubernetes.io/instance: consulcluster-operator
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -216,7 +216,7 @@ metadata:
   labels:
     app.kubernetes.io/name: consulcluster-operator
     app.kubernetes.io/instance: consulcluster-operator
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -238,7 +238,7 @@ metadata:
   labels:
     app.kubernetes.io/name: consulcluster-operator
     app.kubernetes.io/instance: consulcluster-operator
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -257,7 +257,7 @@ metadata:
   labels:
     app.kubernetes.io/name: consulcluster-operator
     app.kubernetes.io/instance: consulcluster-operator
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
 spec:
   selector:
     app.kubernetes.io/name: consulcluster-operator
@@ -275,7 +275,7 @@ metadata:
   labels:
     app.kubernetes.io/name: consulcluster-operator
     app.kubernetes.io/instance: consulcluster-operator
-    app.kubernetes.io/version: "0.8.0"
+    app.kubernetes.io/version: "0.9.0"
 spec:
   replicas: 1
   # The old pod releases the Lease when it ends, so a second one would not help during an update.
@@ -305,12 +305,12 @@ spec:
       terminationGracePeriodSeconds: 30
       containers:
         - name: operator
-          image: "ghcr.io/consulcluster/operator:0.8.0"
+          image: "ghcr.io/consulcluster/operator:0.9.0"
           imagePullPolicy: IfNotPresent
           args: [run, --lease-name, consulcluster-operator]
           env:
             - name: OPERATOR_AGENT_IMAGE
-              value: "ghcr.io/consulcluster/agent:0.8.0"
+              value: "ghcr.io/consulcluster/agent:0.9.0"
             - name: OPERATOR_LEADER_ELECT
               value: "true"
             - name: OPERATOR_LOG

@@ -2,8 +2,8 @@ apiVersion: v2
 name: consulcluster-operator
 description: Kubernetes operator that bootstraps Consul-compatible clusters and keeps them healthy
 type: application
-version: 0.8.0
-appVersion: "0.8.0"
+version: 0.9.0
+appVersion: "0.9.0"
 kubeVersion: ">=1.29.0-0"
 keywords: [consul, service-discovery, service-mesh, key-value, dns, raft, operator]
 home: https://github.com/consulcluster/consulcluster
