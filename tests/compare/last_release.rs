@@ -16,18 +16,7 @@ use crate::table::{self, Group, Request};
 
 /// Permitted breaking changes, which correct a wrong or unsafe result. Each entry has a pattern for the request, a pattern for
 /// the lost status or field, and the reason. Each also has a line in the changelog. The list is emptied at every release.
-const EXCEPTIONS: &[(&str, &str, &str)] = &[
-    (
-        r#"PUT /v1/* {*"Unknown": *}"#,
-        "status 200, now 400",
-        "a misspelt field was dropped, and the write stored a default instead",
-    ),
-    (
-        "PUT /v1/agent/*/deregister/y",
-        "status 200, now 404",
-        "the registration of y has an unknown field, and is refused",
-    ),
-];
+const EXCEPTIONS: &[(&str, &str, &str)] = &[];
 
 #[test]
 #[ignore = "make test-all"]

@@ -21,7 +21,7 @@ fn is_test(program: &Path) -> bool {
 }
 
 /// The previous release. `make test-e2e` builds it.
-pub const LAST_RELEASE: &str = "0.7.0";
+pub const LAST_RELEASE: &str = "0.8.0";
 
 /// Path of the agent of an earlier release.
 ///

@@ -92,14 +92,7 @@ fn upgrade_agents(env: &TestEnv) -> (Value, Writers) {
     env.wait_replaced("c", &before);
 
     if let Some(application) = application {
-        // A stopping agent of 0.7.0 fails its blocking queries, and closes its connections without notice.
-        let mut failures = application.stop();
-        failures.retain(|failed| {
-            let is_of_old_agent =
-                failed.is_keep_alive_error || failed.why == "500: agent is shutting down";
-            !(is_of_old_agent && LAST_RELEASE == "0.7.0")
-        });
-        assert!(failures.is_empty(), "{failures:#?}");
+        application.assert_no_failure();
     }
     (spec, writers)
 }

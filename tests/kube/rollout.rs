@@ -1,4 +1,4 @@
-//! No edit of the spec causes a loss of quorum. With `OPERATOR_TAG=0.7.0`, these tests use the last release.
+//! No edit of the spec causes a loss of quorum. With its version in `OPERATOR_TAG`, these tests use the last release.
 
 use std::process::Command;
 

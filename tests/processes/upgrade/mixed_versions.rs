@@ -251,8 +251,9 @@ fn servers_are_upgraded_and_downgraded_manually_under_load() {
     assert_no_alarms(&cluster);
 }
 
+/// Holds while the data of a new cluster uses no feature that is new in this release.
 #[test]
-fn server_that_cannot_read_the_data_becomes_a_peer_only_after_its_upgrade() {
+fn server_of_the_last_release_joins_a_cluster_of_this_one() {
     let mut cluster = Cluster::new();
     cluster["A"].start(&["-server", "-bootstrap"]);
     cluster["A"].wait_for_leader();
@@ -261,10 +262,7 @@ fn server_that_cannot_read_the_data_becomes_a_peer_only_after_its_upgrade() {
     let join = format!("-retry-join={}", cluster.address("A"));
     cluster["B"].set_program(&released_agent(LAST_RELEASE));
     cluster["B"].start(&["-server", &join]);
-    cluster["A"].wait_for_line("cannot read this cluster's data: upgrade it");
-
-    cluster["B"].kill();
-    cluster["B"].set_program(&binary("agent"));
-    cluster["B"].start(&["-server", &join]);
     cluster.wait_for_voters(&["A", "B"]);
+    cluster.wait_until_equal(&["A", "B"]);
+    assert_eq!(cluster["B"].value("key", "stale").as_deref(), Some("value"));
 }

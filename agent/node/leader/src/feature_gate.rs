@@ -141,6 +141,25 @@ mod tests {
     }
 
     #[test]
+    fn server_cannot_read_a_state_that_uses_a_feature_that_it_lacks() {
+        let [old, new] = [&["port"][..], &["port", "ft_session_checks"][..]]
+            .map(|tags| member(tags, Status::Alive));
+        let mut store = Store::default();
+        assert_eq!(unreadable_feature(&store, &old), None);
+
+        let stamped = Stamped {
+            unix_ms: 0,
+            command: Command::BeginSessionChecks,
+        };
+        store.apply(1, &stamped);
+        assert_eq!(
+            unreadable_feature(&store, &old),
+            Some(Feature::SessionChecks)
+        );
+        assert_eq!(unreadable_feature(&store, &new), None);
+    }
+
+    #[test]
     fn the_first_use_of_a_feature_waits_for_all_live_servers() {
         let token = AclToken {
             name: "Ann".into(),

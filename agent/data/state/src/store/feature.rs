@@ -54,8 +54,8 @@ impl Feature {
             | Self::RetainedIps
             | Self::Revisions
             | Self::SessionChecks
-            | Self::TokenNames => false,
-            Self::WriteIds => true,
+            | Self::TokenNames
+            | Self::WriteIds => false,
         }
     }
 
