@@ -5,7 +5,6 @@ mod images;
 mod migration;
 mod mixed_clients;
 mod mixed_entries;
-mod mixed_queries;
 mod mixed_versions;
 mod packages;
 mod protocol_versions;

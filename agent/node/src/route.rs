@@ -31,7 +31,6 @@ pub(super) mod found;
 mod leader_hint;
 mod local_shortage;
 mod new_token;
-mod old_servers;
 mod prepared_search;
 mod read;
 mod read_index;

@@ -13,9 +13,9 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout, timeout_at};
 
+use super::CALL_TIMEOUT;
 use super::cache::{self, Cache};
 use super::stale::LastFound;
-use super::{CALL_TIMEOUT, old_servers};
 use crate::bounded_cache::MemoryLimit;
 use crate::{Caller, Consistency, Error, Found, ReadOptions, Reply, Route, Router};
 use agent_rpc::Request;
@@ -111,17 +111,9 @@ impl Route<'_> {
         query: &Query,
         options: &ReadOptions,
     ) -> Result<Arc<Reply>, Error> {
-        let result = self.send_read(query, options).await;
-        let send = |broader: Query| async move { self.send_read(&broader, options).await };
-        old_servers::retry_if_refused(query, result, send)
-            .await
-            .map(Arc::new)
-    }
-
-    async fn send_read(&self, query: &Query, options: &ReadOptions) -> Result<Reply, Error> {
         // The deadline applies to all attempts together.
         let until = Instant::now() + options.wait;
-        match &self.scope.remote_datacenter {
+        let reply = match &self.scope.remote_datacenter {
             Some(datacenter) => {
                 Box::pin(self.read_in_datacenter(datacenter, query, options, until)).await
             }
@@ -131,7 +123,8 @@ impl Route<'_> {
                     .retry_local_read(until + CALL_TIMEOUT, attempt)
                     .await
             }
-        }
+        };
+        reply.map(Arc::new)
     }
 
     /// Sends a read to the servers. Identical blocking queries share one request. `consistent` queries never do, because the

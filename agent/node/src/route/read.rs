@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::{Either, FutureExt as _, ready};
 use tokio::time::Instant;
 
-use super::{CALL_TIMEOUT, CacheControl, old_servers, read_index};
+use super::{CALL_TIMEOUT, CacheControl, read_index};
 use crate::limits::Operation;
 use crate::{Consistency, Error, Found, ReadOptions, Reply, Route};
 use agent_gossip::Member;
@@ -168,10 +168,7 @@ impl<'a> Route<'a> {
         options: &ReadOptions,
         until: Instant,
     ) -> Result<Found, Error> {
-        let result = self.forward_read(query, options, until).await;
-        let send =
-            |broader: Query| async move { self.forward_read(&broader, options, until).await };
-        let reply = old_servers::retry_if_refused(query, result, send).await?;
+        let reply = self.forward_read(query, options, until).await?;
         Ok(Arc::new(reply).into())
     }
 

@@ -164,8 +164,7 @@ async fn listed(
         &queries::listed_prepared_query(id),
     )
     .await?;
-    let found = listed.into_iter().find(|query| query.id == id);
-    Ok((found, headers))
+    Ok((listed.into_iter().next(), headers))
 }
 
 /// Returns the query with this ID if it is unnamed. ACL rules do not cover unnamed queries, so knowing the ID is enough to read
@@ -363,7 +362,7 @@ async fn explain(context: &Context, request: &Request, name: &str) -> Result<Res
         queries::listed_prepared_query(query.id),
     )
     .await?;
-    if listed.iter().all(|visible| visible.id != query.id) {
+    if listed.is_empty() {
         return Err(denied());
     }
     let query = QueryView::of(&query);

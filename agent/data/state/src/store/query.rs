@@ -227,10 +227,9 @@ pub enum Query {
     PreparedSearch(Box<PreparedSearch>),
     /// A page of the keys with a prefix, or their changes.
     KvPage(Box<KvPageQuery>),
-    /// Counts over the whole catalog. The previous release does not support this query.
+    /// Counts over the whole catalog.
     CatalogSummary(CatalogSummary),
-    /// The row of [`Query::PreparedQueries`] with this ID, under the same ACL rules. The previous release does not support
-    /// this query.
+    /// The row of [`Query::PreparedQueries`] with this ID, under the same ACL rules.
     ListedPreparedQuery {
         /// Its ID.
         id: Uuid,
