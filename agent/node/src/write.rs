@@ -19,12 +19,10 @@ use tokio::time::Instant;
 use crate::limits::Operation;
 use crate::route::{LEADERLESS_TIME_MAX, PROPOSE_TIMEOUT};
 use crate::{Caller, Error, Route, Server};
-use agent_leader::all_servers_support;
 use agent_rpc::{Answer, Call as _, Request, Response, UnknownCause, WriteKind, call};
-use agent_state::{Command, Feature, Outcome, Stamped, WriteId};
+use agent_state::{Command, Outcome, Stamped, WriteId};
 
 pub(crate) use origin::Origin;
-use origin::WriteIds;
 pub(crate) use unanswered::Unanswered;
 
 impl<'a> Route<'a> {
@@ -49,18 +47,20 @@ impl<'a> Route<'a> {
     /// Sends a request to the leader of the route's datacenter. A write gets an ID, and a new one if that ID has expired.
     pub(crate) async fn send_as_origin(self, request: &Request) -> Result<Answer, Error> {
         let deadline = Instant::now() + PROPOSE_TIMEOUT;
+        let Some(kind) = request.write_kind() else {
+            return self.send_to_leader(request, deadline).await;
+        };
+
         let origin = &self.router.origin;
         let datacenter = &self.scope.remote_datacenter;
-        while let Some(kind) = request.write_kind()
-            && let WriteIds::InEra(era) = self.write_ids(deadline).await?
-        {
+        loop {
+            let era = self.era(deadline).await?;
             let slot = origin.occupy_slot(era);
             match self.deliver(slot.id, kind, request, deadline).await {
                 Err(Error::ExpiredWrite) if Instant::now() < deadline => origin.forget(datacenter),
                 result => return result,
             }
         }
-        self.send_to_leader(request, deadline).await
     }
 
     /// Forwards a part of another agent's write to the leader or to another datacenter.
@@ -90,34 +90,25 @@ impl<'a> Route<'a> {
         result
     }
 
-    /// Whether writes to the route's datacenter can have IDs.
-    async fn write_ids(self, deadline: Instant) -> Result<WriteIds, Error> {
+    /// The era for new writes to the route's datacenter.
+    async fn era(self, deadline: Instant) -> Result<u64, Error> {
         let datacenter = &self.scope.remote_datacenter;
-        // Any local server may have to forward the write to the other datacenter.
-        if datacenter.is_some()
-            && self.server().is_none()
-            && !all_servers_support(&self.router.membership.servers(), Feature::WriteIds.tag())
-        {
-            return Ok(WriteIds::Unsupported);
+        let now = Instant::now();
+        if let Some(era) = self.router.origin.era(datacenter, now) {
+            return Ok(era);
         }
 
-        let now = Instant::now();
-        if let Some(known) = self.router.origin.write_ids(datacenter, now) {
-            return Ok(known);
-        }
         let scope = self.scope.with_caller(Caller::Agent);
         let asked = self
             .with(&scope)
             .send_to_leader(&Request::WriteEra, deadline);
-        let ids = match call::WriteEra::result(asked.await) {
-            Ok(era) => WriteIds::InEra(era),
-            Err(Error::Refused(_)) => WriteIds::Unsupported,
+        let era = match call::WriteEra::result(asked.await) {
             // The write itself has not been sent.
             Err(Error::Unknown(_)) => return Err(Error::NoLeader),
-            Err(error) => return Err(error),
+            result => result?,
         };
-        self.router.origin.remember(datacenter, ids, now);
-        Ok(ids)
+        self.router.origin.remember(datacenter, era, now);
+        Ok(era)
     }
 
     /// Sends copies of a write until its result is known.

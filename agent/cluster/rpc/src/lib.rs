@@ -218,7 +218,7 @@ pub enum Request {
         /// Whether the receiver adds the totals of the other servers.
         all_servers: bool,
     },
-    /// Returns the era for the IDs of new writes. Answered by the leader, which refuses while some server lacks write IDs.
+    /// Returns the era for the IDs of new writes. Answered by the leader.
     WriteEra,
     /// A copy of a write that is applied at most once. It is always the innermost wrapper.
     Identified {

@@ -10,7 +10,7 @@ use crate::security::access::Authorized;
 use crate::{Caller, Error, Server};
 use agent_acl::UnfilteredOutcome;
 use agent_raft::Precondition;
-use agent_state::{Command, Feature, Outcome, Refusal, Stamped, UndoProposal, WriteId};
+use agent_state::{Command, Outcome, Refusal, Stamped, UndoProposal, WriteId};
 
 /// Maximum time that a write to a new leader waits for the initial management token to be created.
 const INITIAL_TOKEN_TIME_MAX: Duration = Duration::from_secs(2);
@@ -296,10 +296,6 @@ impl Admission<'_> {
         self.command = Stamped::attribute(command, writer, server.env.clock.unix_ms());
 
         if let Some(id) = self.id {
-            // An older server has joined since the origin asked. The origin asks again.
-            if !server.leader.features.allows(&store, Feature::WriteIds) {
-                return Err(Error::ExpiredWrite);
-            }
             self.command = Stamped::identify(&self.command, id);
         }
         Ok(())

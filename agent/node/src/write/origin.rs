@@ -13,27 +13,15 @@ use agent_state::WriteId;
 /// How long an era is used for new writes after the leader has named it. The leader's eras last much longer.
 const ERA_AGE_MAX: Duration = Duration::from_secs(10);
 
-/// How often a datacenter without write IDs is asked again.
-const UNSUPPORTED_AGE_MAX: Duration = Duration::from_secs(1);
-
 /// The name of another datacenter; `None` for the agent's own.
 type Datacenter = Option<Arc<str>>;
-
-/// Whether the writes to a datacenter can have IDs.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum WriteIds {
-    /// New writes belong to this era.
-    InEra(u64),
-    /// Some server lacks the feature, so a write is sent only once.
-    Unsupported,
-}
 
 /// An agent as the origin of writes.
 pub(crate) struct Origin {
     run: Uuid,
     slots: Mutex<Slots>,
-    /// The last answer of each datacenter, and until when it is used.
-    datacenters: Mutex<BTreeMap<Datacenter, (WriteIds, Instant)>>,
+    /// The era of each datacenter, and until when it is used.
+    datacenters: Mutex<BTreeMap<Datacenter, (u64, Instant)>>,
 }
 
 #[derive(Default)]
@@ -76,20 +64,16 @@ impl Origin {
         Slot { origin: self, id }
     }
 
-    /// What a datacenter has recently said about write IDs.
-    pub(super) fn write_ids(&self, datacenter: &Datacenter, now: Instant) -> Option<WriteIds> {
-        let (ids, until) = *self.datacenters.lock().get(datacenter)?;
-        (now < until).then_some(ids)
+    /// The era that the datacenter's leader has recently named.
+    pub(super) fn era(&self, datacenter: &Datacenter, now: Instant) -> Option<u64> {
+        let (era, until) = *self.datacenters.lock().get(datacenter)?;
+        (now < until).then_some(era)
     }
 
-    pub(super) fn remember(&self, datacenter: &Datacenter, ids: WriteIds, asked_at: Instant) {
-        let age_max = match ids {
-            WriteIds::InEra(_) => ERA_AGE_MAX,
-            WriteIds::Unsupported => UNSUPPORTED_AGE_MAX,
-        };
+    pub(super) fn remember(&self, datacenter: &Datacenter, era: u64, asked_at: Instant) {
         let mut datacenters = self.datacenters.lock();
         datacenters.retain(|_, (_, until)| asked_at < *until);
-        datacenters.insert(datacenter.clone(), (ids, asked_at + age_max));
+        datacenters.insert(datacenter.clone(), (era, asked_at + ERA_AGE_MAX));
     }
 
     pub(super) fn forget(&self, datacenter: &Datacenter) {

@@ -5,22 +5,16 @@ use tokio::time::Instant;
 use super::commit::undo_outcome;
 use crate::{Caller, Error, Server};
 use agent_rpc::{Answer, Response, WriteKind};
-use agent_state::{Command, Feature, Outcome, Receipt, WriteCommand, WriteId, WriteStatus};
+use agent_state::{Command, Outcome, Receipt, WriteCommand, WriteId, WriteStatus};
 
 impl Server {
     /// Answers [`Request::WriteEra`](agent_rpc::Request::WriteEra).
     pub(crate) async fn write_era(&self, deadline: Instant) -> Result<Answer, Error> {
-        // An outdated era is harmless, because the write is then refused and starts over. An outdated refusal is not.
-        if !self.leads() || !self.shared.load().uses(Feature::WriteIds) {
+        // An outdated era is harmless, because the write is then refused and starts over.
+        if !self.leads() {
             self.up_to_date(deadline).await?;
         }
-
-        let store = self.shared.load();
-        if !self.leader.features.allows(&store, Feature::WriteIds) {
-            let why = "a server in this cluster runs a version without write IDs";
-            return Err(Error::Refused(why.to_owned()));
-        }
-        Ok(Answer::WriteEra(store.write_era()))
+        Ok(Answer::WriteEra(self.shared.load().write_era()))
     }
 
     /// Answers [`Request::Settle`](agent_rpc::Request::Settle).

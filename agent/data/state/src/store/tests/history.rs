@@ -160,7 +160,7 @@ fn departure_is_kept_while_earlier_entries_show_its_server() {
 }
 
 #[test]
-fn oldest_entry_is_evicted_while_a_server_of_0_7_0_may_apply_the_log() {
+fn oldest_entry_is_evicted_until_the_first_write_with_an_id() {
     let mut f = Fixture::new();
     let first = f.begin_history();
     f.cycle([RunStage::Stopped, RunStage::Running]);
