@@ -5,7 +5,6 @@
 
 mod attempt;
 mod debt;
-mod old_formats;
 mod status;
 
 use super::job::short;

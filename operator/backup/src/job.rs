@@ -165,24 +165,17 @@ mod tests {
     }
 
     #[test]
-    fn job_runs_the_operators_image_only_if_the_servers_are_too_old_for_its_task() {
-        let recipients = &["age1a".to_owned()];
-        let restore = |key_secret| Task::Restore { key_secret };
-        for (task, file, with_old_servers) in [
-            (Task::Save { recipients: &[] }, "a.snap", "own"),
-            (Task::Save { recipients }, "a.snap.age", "default"),
-            (restore(None), "a.snap", "own"),
-            (restore(Some("key")), "a.snap.age", "default"),
-            (restore(None), "", "default"),
-            (Task::List, "", "default"),
+    fn job_prefers_the_running_image_to_that_of_the_spec_and_that_of_the_operator() {
+        for (spec, running, wanted) in [
+            ("{image: own}", Some("running"), "running"),
+            ("{image: own}", None, "own"),
+            ("{}", None, "default"),
         ] {
-            for (version, wanted) in [("0.7.0", with_old_servers), ("0.10.0", "own")] {
-                let mut cluster = cluster("{image: own}");
-                cluster.status.get_or_insert_default().version = Some(version.to_owned());
-                let job = job_of(&cluster, task, file);
-                let agent = &job["spec"]["template"]["spec"]["containers"][0];
-                assert_eq!(agent["image"], wanted, "{version}: {}", agent["args"]);
-            }
+            let mut cluster = cluster(spec);
+            cluster.status.get_or_insert_default().image = running.map(str::to_owned);
+            let job = save(&cluster);
+            let agent = &job["spec"]["template"]["spec"]["containers"][0];
+            assert_eq!(agent["image"], wanted);
         }
     }
 

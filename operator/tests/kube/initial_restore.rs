@@ -337,51 +337,36 @@ async fn no_interruption_repeats_a_restore_over_newer_writes() {
     }
 }
 
-#[tokio::test]
-async fn an_unfinished_restore_of_release_0_7_continues_without_a_restart() {
-    let mut scene = Scene::restoring().await;
-    scene.as_of_release_0_7("Running");
-    let pod = |scene: &Scene| {
-        let world = scene.platform.world();
-        world.get("pods", "demo-server-0").unwrap()["metadata"]["uid"].clone()
-    };
-    let before = pod(&scene);
-    assert_eq!(scene.until_ready().await, 1);
-    assert_eq!(pod(&scene), before);
-}
-
 /// Applications could write to such a cluster, so the model's rules do not apply.
 #[tokio::test]
-async fn a_restore_that_failed_or_was_given_up_under_release_0_7_never_runs() {
-    for phase in ["Failed", "Pending"] {
-        let mut scene = Scene::with_typo(json!({"servers": 1})).await;
-        scene.as_of_release_0_7(phase);
-        scene.remove_all("consulrestores");
-        if phase == "Failed" {
-            scene.runner.round().await;
-            let stalled = scene.platform.world().condition("Stalled");
-            assert!(stalled.starts_with("True RestoreFailed"), "{stalled}");
-        }
+async fn a_restore_that_an_earlier_release_gave_up_never_runs() {
+    let mut scene = Scene::with_typo(json!({"servers": 1})).await;
+    scene.as_of_release_0_7("Failed");
+    scene.remove_all("consulrestores");
+    scene.runner.round().await;
+    let stalled = scene.platform.world().condition("Stalled");
+    assert!(stalled.starts_with("True RestoreFailed"), "{stalled}");
 
-        scene.platform.world().change("restoreFrom", Value::Null);
-        scene.runner.round().await;
-        let world = scene.platform.world();
-        assert!(world.condition("Ready").starts_with("True"), "{phase}");
-        assert!(has_endpoints(&world, "demo"), "{phase}");
-        assert_eq!(names(&world, "consulrestores"), [""; 0]);
-    }
+    scene.platform.world().change("restoreFrom", Value::Null);
+    scene.runner.round().await;
+    let world = scene.platform.world();
+    assert!(world.condition("Ready").starts_with("True"));
+    assert!(has_endpoints(&world, "demo"));
+    assert_eq!(names(&world, "consulrestores"), [""; 0]);
 }
 
-/// Applications may have used such a cluster for months.
 #[tokio::test]
-async fn a_cluster_whose_restore_was_stalled_under_release_0_7_stays_reachable() {
-    let scene = &mut Scene::with_typo(json!({"servers": 1})).await;
+async fn an_unfinished_restore_of_an_unsupported_release_is_not_reported_as_skipped() {
+    let mut scene = Scene::with_typo(json!({"servers": 1})).await;
     scene.as_of_release_0_7("Pending");
-    for _ in 0..3 {
-        scene.runner.round().await;
-        assert!(has_endpoints(&scene.platform.world(), "demo"));
+    {
+        let mut world = scene.platform.world();
+        let template = &mut world.edit("statefulsets", "demo-server")["spec"]["template"];
+        template["metadata"]["annotations"] = json!({});
     }
-    assert_eq!(scene.restored()["phase"], "Failed");
+
+    scene.runner.round().await;
     let stalled = scene.platform.world().condition("Stalled");
-    assert!(stalled.contains("remove the field"), "{stalled}");
+    assert!(stalled.starts_with("True UpgradeRequired"), "{stalled}");
+    assert_eq!(scene.restored()["phase"], "Pending");
 }

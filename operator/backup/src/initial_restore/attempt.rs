@@ -86,10 +86,6 @@ pub fn decide(input: &Input<'_>) -> Option<Decision> {
         Debt::Settling(result) => settle(result),
         Debt::Settled(result) => progress(JobPhase::Completed, result),
         Debt::Waived(why) => progress(JobPhase::Completed, why),
-        Debt::Abandoned => progress(
-            JobPhase::Failed,
-            "the restore had not started when the operator was upgraded",
-        ),
     };
 
     let earlier = recorded(input.cluster).and_then(|restored| restored.by.clone());

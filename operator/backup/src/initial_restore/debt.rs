@@ -6,7 +6,7 @@
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
-use super::{old_formats, recorded};
+use super::recorded;
 use operator_api::crd::{ConsulCluster, condition};
 use operator_api::k8s::annotation;
 
@@ -40,8 +40,6 @@ pub enum Debt {
     Settled(String),
     /// The cluster keeps its data without a restore, for this reason.
     Waived(&'static str),
-    /// The restore was stalled, and applications were let in. They may depend on the cluster by now. Only in an old status.
-    Abandoned,
 }
 
 impl Debt {
@@ -75,7 +73,6 @@ impl Debt {
             _ if !is_formed => Debt::Undecided {
                 may_have_data: !holders.is_empty(),
             },
-            None if let Some(debt) = old_formats::unrecorded_debt(cluster) => debt,
             _ if !has_source => Debt::Waived("skipped: spec.restoreFrom was removed"),
             _ => Debt::Waived(SKIPPED),
         }
@@ -84,7 +81,7 @@ impl Debt {
     /// Whether applications must be kept out.
     pub fn closes_cluster(&self) -> bool {
         match self {
-            Debt::None | Debt::Waived(_) | Debt::Abandoned => false,
+            Debt::None | Debt::Waived(_) => false,
             Debt::Undecided { may_have_data } => !may_have_data,
             Debt::Owed | Debt::Settling(_) | Debt::Settled(_) => true,
         }

@@ -34,7 +34,7 @@ pub fn qualify(
     let message = restored.message.as_deref().unwrap_or_default();
     let mut text = format!("spec.restoreFrom: {message}");
     let mut stall = decision.and_then(|decision| decision.stall);
-    // The restore was abandoned, or `operator local` gave it up. Applications may have written since, so it is not repeated.
+    // An earlier release or `operator local` gave the restore up. Applications may have written since, so it is not repeated.
     if restored.phase == JobPhase::Failed {
         text.push_str(
             "; restore the snapshot into the running cluster if you need it, and remove the field",

@@ -11,7 +11,6 @@ use operator_api::k8s::types::{
 };
 use operator_api::k8s::{empty_dir, files, push, read_only_mount, secret_volume, variable};
 use operator_api::{names, typed};
-use operator_plan::plan::release;
 use operator_plan::pods::{self, Pod, PodKind, Template};
 use operator_plan::security;
 use operator_plan::security::agent_files::{self, HTTPS_PORT};
@@ -27,10 +26,8 @@ const SECRETS_MOUNT: &str = "/secrets";
 /// Mount path of the data directory of a temporary server.
 const TEMPORARY_DATA: &str = "/consul/data";
 
-/// The agent's variable for `-no-encryption`. An agent that predates the flag ignores the variable, and saves a plain snapshot.
+/// The agent's variable for `-no-encryption`.
 const NO_ENCRYPTION: &str = "AGENT_NO_ENCRYPTION";
-/// The first release whose agent encrypts snapshots and reads a whole destination.
-const ENCRYPTION_RELEASE: &str = "0.8.0";
 
 /// What the agent does in the pod.
 #[derive(Clone, Copy)]
@@ -140,25 +137,12 @@ pub(super) fn template(
     Ok(template)
 }
 
-/// The image in the cluster's spec, which may be the only one that the nodes can pull. A task that needs a recent agent takes
-/// the servers' image instead, because the version of a changed `spec.image` is unknown. If the servers are too old as well, it
-/// takes the operator's image.
+/// The image that the servers run, which the nodes can pull. A changed `spec.image` may not have passed its check yet.
 fn image<'a>(request: &PodRequest<'a>) -> Result<&'a str, NoImage> {
-    let task = request.task;
-    let needs_encryption_release =
-        !task.recipients().is_empty() || task.key_secret().is_some() || request.location.is_whole();
     let status = request.cluster.status.as_ref();
-    let version = status.and_then(|status| status.version.as_deref());
-    let runs_older = version.is_none_or(|version| release::is_before(version, ENCRYPTION_RELEASE));
-
-    let own = request.cluster.spec.image.as_deref();
     let running = status.and_then(|status| status.image.as_deref());
-    let image = match (needs_encryption_release, runs_older) {
-        (false, _) => own.or(request.default_image),
-        (true, false) => running.or(own).or(request.default_image),
-        (true, true) => request.default_image.or(own),
-    };
-    image.ok_or(NoImage)
+    let own = request.cluster.spec.image.as_deref();
+    running.or(own).or(request.default_image).ok_or(NoImage)
 }
 
 impl Parts {

@@ -31,7 +31,8 @@ pub(super) fn decide(context: &Context<'_>) -> Option<Decision> {
         step,
         ..
     } = context;
-    if context.facts.debt == Debt::None {
+    // An unsupported release may have begun a restore without recording the debt, which must not count as waived.
+    if context.facts.debt == Debt::None || observed.unsupported_object.is_some() {
         return None;
     }
 

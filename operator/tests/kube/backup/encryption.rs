@@ -71,9 +71,7 @@ async fn a_stored_schedule_saves_plain_snapshots_until_its_owner_has_chosen() {
     assert_eq!(condition(&status, "Ready"), "True Scheduled");
     assert_eq!(condition(&status, "EncryptionChosen"), "False NotChosen");
 
-    // An agent of 0.7.0 would reject a flag.
     let plain = start_next(&scene).await;
-    assert!(!scene.arguments().concat().contains("encryption"));
     assert!(scene.job().to_string().contains("AGENT_NO_ENCRYPTION"));
     let plain_file = scene.arguments().pop().unwrap();
     scene.take(&plain, &End::Saved(&[])).await;
