@@ -3049,7 +3049,7 @@ spec:
                     description: |-
                       Take a snapshot before the servers change to another image, and before they are scaled down.
                       Requires a ConsulSnapshotSchedule that is not suspended, and uses that schedule's destination.
-                      Default: true for new clusters.
+                      Default: true.
                     nullable: true
                     type: boolean
                 type: object

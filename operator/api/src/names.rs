@@ -22,7 +22,7 @@ pub const DATA_COPY: &str = "data-copy";
 pub const SERVES: &str = "consulcluster.dev/serves";
 /// Label: hash of the configuration that a pod was started with.
 pub const REVISION: &str = "consulcluster.dev/revision";
-/// Annotation of a workload whose revision hashes from release 0.7.0 cover reloadable settings. It holds pairs `HASH=KEPT_HASH`.
+/// Annotation of a workload whose pods keep other revision hashes than the computed ones. It holds pairs `HASH=KEPT_HASH`.
 pub const KEPT_REVISION: &str = "consulcluster.dev/kept-revision";
 /// Annotation of the servers' StatefulSet. It holds the hash of their configuration without the agent's resources, followed by
 /// the revision labels that differ only in those resources.
@@ -44,7 +44,7 @@ pub const HIBERNATED: &str = "consulcluster.dev/hibernated-servers";
 /// Annotation beside [`HIBERNATED`]: configuration hash of the spec when the servers were started
 /// again.
 pub const WOKEN: &str = "consulcluster.dev/woken-revision";
-/// Annotation of a ConsulCluster and of its server pods, which marks that they use the defaults of new clusters.
+/// Annotation of server pods, which marks that they have the defaults for resources, zones and the shutdown delay.
 pub const DEFAULTS: &str = "consulcluster.dev/defaults";
 /// Annotation of workloads and pods: whether the cluster had `spec.dns` at first. Revision labels cover only a later change.
 pub const DNS_BASELINE: &str = "consulcluster.dev/dns-baseline";

@@ -1,49 +1,17 @@
-//! The defaults that a cluster gets when it is created. Pure.
-//!
-//! An operator upgrade must not restart pods, so a cluster that lacks them gets them only when the user annotates it. An
-//! annotation on the server pods records that they are in use. They are filled into the in-memory resource before any object is
-//! built from it.
+//! The defaults of the servers' pods. Pure. They are filled into the in-memory resource before any object is built from it.
 
-use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::ResourceExt as _;
 use serde_json::json;
 
 use super::names;
-use super::snapshot::KubeObjects;
 use operator_api::crd::ConsulCluster;
 use operator_api::k8s::types::TopologySpreadConstraint;
 use operator_api::typed;
 use operator_plan::placement::ZONE_LABEL;
 
-/// Value of [`names::DEFAULTS`].
-pub(super) const RELEASE: &str = "0.4.0";
-
-/// Whether the resource, pod or template has the annotation [`names::DEFAULTS`].
-pub(super) fn are_noted(metadata: &ObjectMeta) -> bool {
-    let annotations = metadata.annotations.as_ref();
-    annotations.is_some_and(|all| all.contains_key(names::DEFAULTS))
-}
-
-/// Fills in the defaults, unless the servers were started without them and the user has not requested them.
-pub(super) fn fill_in(cluster: &mut ConsulCluster, objects: &KubeObjects) {
+/// Fills in the defaults that the spec does not override.
+pub(super) fn fill_in(cluster: &mut ConsulCluster) {
     let name = cluster.name_any();
-    let template = |set: &StatefulSet| {
-        let metadata = set.spec.as_ref()?.template.metadata.as_ref();
-        metadata.map(are_noted)
-    };
-    let has_them = match &objects.servers {
-        Some(set) => template(set) == Some(true),
-        None => objects
-            .server_pods(&name)
-            .all(|(_, pod)| are_noted(&pod.metadata)),
-    };
-    if !has_them && !are_noted(&cluster.metadata) {
-        return;
-    }
-
-    let annotations = cluster.annotations_mut();
-    annotations.insert(names::DEFAULTS.to_owned(), RELEASE.to_owned());
     let spec = &mut cluster.spec;
     if spec.resources.is_none() {
         // Without a request, a server gets almost no CPU time next to busy pods. There is no limit, because a server's state can

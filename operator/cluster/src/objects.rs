@@ -13,7 +13,6 @@ mod metadata;
 mod network_policy;
 mod pod_template;
 mod revision;
-mod role_settings;
 mod scheduling;
 mod secrets;
 mod services;
@@ -32,7 +31,6 @@ pub(super) use image_check::{
 };
 pub(super) use metadata::{pod_changes, template_changes};
 pub(super) use pod_template::PodRole;
-pub(super) use role_settings::label_of_0_7_0;
 pub(super) use secrets::{agent_secrets, cluster_secrets};
 pub(super) use services::services;
 pub(super) use support::{

@@ -87,7 +87,7 @@ impl<'a> Reader<'a> {
         let secrets = self.secrets(&objects).boxed().await?;
 
         let mut cluster = self.cluster.clone();
-        defaults::fill_in(&mut cluster, &objects);
+        defaults::fill_in(&mut cluster);
         dns_port::fill_in(&mut cluster, &objects);
         secrets::record_stages(&mut cluster, &secrets);
 

@@ -17,7 +17,7 @@ use operator_api::crd::{
     ClientPods, ConsulCluster, ConsulClusterSpec, JobPods, KubernetesObject, PodMetadata,
 };
 use operator_api::k8s::types::{
-    Affinity, Container, EnvVar, PodAntiAffinity, PodSecurityContext, PodSpec, PodTemplateSpec,
+    Affinity, Container, EnvVar, PodAntiAffinity, PodSecurityContext, PodSpec,
     ResourceRequirements, SecurityContext, Volume,
 };
 use operator_api::k8s::{non_empty, variable, variant};
@@ -241,15 +241,6 @@ pub fn select_linux(template: &mut Template) {
     selector
         .entry(OS_LABEL.to_owned())
         .or_insert_with(|| "linux".to_owned());
-}
-
-/// Whether a template has a node selector for the operating system.
-pub fn selects_os(template: &PodTemplateSpec) -> bool {
-    let selector = template
-        .spec
-        .as_ref()
-        .and_then(|pod| pod.node_selector.as_ref());
-    selector.is_some_and(|selector| selector.contains_key(OS_LABEL))
 }
 
 /// Whether one of the user's elements has this name.

@@ -743,8 +743,8 @@ impl World {
                 let container = &self.get("pods", &pod).unwrap()["spec"]["containers"][0];
                 let (release, log_format) = match container["image"].as_str() {
                     Some(NEXT_RELEASE) => ("9.0.0", "9"),
-                    Some(UNSUPPORTED_RELEASE) => ("0.6.0", "1"),
-                    _ => ("0.7.0", "1"),
+                    Some(UNSUPPORTED_RELEASE) => ("0.7.0", "1"),
+                    _ => ("0.8.0", "1"),
                 };
                 own["Stats"]["build"]["version_metadata"] = json!(format!("agent {release}"));
                 own["Stats"]["formats"] = json!({"raft_log": log_format});

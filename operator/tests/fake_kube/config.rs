@@ -165,18 +165,6 @@ impl World {
             .map(|files| read(files, "agent.json")[key].clone())
             .collect()
     }
-
-    /// Removes the defaults of new clusters from the servers' template.
-    pub(crate) fn forget_defaults(&mut self) {
-        let template = &mut self.edit("statefulsets", "demo-server")["spec"]["template"];
-        template["metadata"]["annotations"] = json!({});
-        let pod = template["spec"].as_object_mut().unwrap();
-        pod.shift_remove("topologySpreadConstraints");
-        pod["containers"][0]
-            .as_object_mut()
-            .unwrap()
-            .shift_remove("resources");
-    }
 }
 
 fn read(files: &Value, name: &str) -> Value {

@@ -8,7 +8,7 @@ use super::controllers::name;
 use super::{Flaw, Outage, World};
 
 /// The report of an ordinary agent image.
-const REPORT: &str = r#"{"Version": "1.19.0", "Release": "0.7.0", "Formats": {"raft_log": "1"}}"#;
+const REPORT: &str = r#"{"Version": "1.19.0", "Release": "0.8.0", "Formats": {"raft_log": "1"}}"#;
 
 fn role(object: &Value) -> &Value {
     &object["metadata"]["labels"]["consulcluster.dev/role"]

@@ -175,7 +175,7 @@ pub(crate) struct World {
 }
 
 /// An image whose agents report a release that the operator does not support.
-pub(crate) const UNSUPPORTED_RELEASE: &str = "agent:0.6.0";
+pub(crate) const UNSUPPORTED_RELEASE: &str = "agent:0.7.0";
 
 /// A handle to a fake Kubernetes cluster. Clones share the same cluster.
 #[derive(Clone)]

@@ -354,9 +354,10 @@ spec:
         consulcluster.dev/cluster: demo
         consulcluster.dev/role: server
         team: a
-        consulcluster.dev/revision: a5e64b8bf3
+        consulcluster.dev/revision: c83f12218f
       annotations:
         note: b
+        consulcluster.dev/defaults: 0.4.0
         consulcluster.dev/dns-baseline: 'false'
     spec:
       serviceAccountName: demo
@@ -467,7 +468,7 @@ spec:
           name: demo-config
       - name: consul-revision
         configMap:
-          name: demo-config-103b132387
+          name: demo-config-3701383a4c
       - name: consul-orders
         configMap:
           name: demo-config
@@ -548,7 +549,7 @@ metadata:
     controller: true
     blockOwnerDeletion: true
   annotations:
-    consulcluster.dev/resizable-revisions: 103b132387 a5e64b8bf3
+    consulcluster.dev/resizable-revisions: 3701383a4c c83f12218f
     consulcluster.dev/dns-baseline: 'false'
 spec:
   serviceName: demo-server
@@ -567,9 +568,10 @@ spec:
         consulcluster.dev/role: server
         consulcluster.dev/serves: 'true'
         team: a
-        consulcluster.dev/revision: a5e64b8bf3
+        consulcluster.dev/revision: c83f12218f
       annotations:
         note: b
+        consulcluster.dev/defaults: 0.4.0
         consulcluster.dev/dns-baseline: 'false'
     spec:
       serviceAccountName: demo
@@ -623,6 +625,8 @@ spec:
               name: demo-config
               key: AGENT_SET_ASIDE_CLUSTER
               optional: true
+        - name: AGENT_SHUTDOWN_DELAY
+          value: 2s
         - name: POD_NAMESPACE
           valueFrom:
             fieldRef:
@@ -698,7 +702,7 @@ spec:
           name: demo-config
       - name: consul-revision
         configMap:
-          name: demo-config-103b132387
+          name: demo-config-3701383a4c
       - name: consul-orders
         configMap:
           name: demo-config

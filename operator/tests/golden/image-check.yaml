@@ -1,7 +1,7 @@
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: demo-image-f5a21b16d4
+  name: demo-image-87ffed0975
   namespace: prod
   labels:
     app.kubernetes.io/instance: demo
@@ -29,7 +29,8 @@ spec:
         consulcluster.dev/cluster: demo
         consulcluster.dev/role: image-check
         apps.kubernetes.io/pod-index: '0'
-      annotations: {}
+      annotations:
+        consulcluster.dev/defaults: 0.4.0
     spec:
       serviceAccountName: demo
       automountServiceAccountToken: false
@@ -84,6 +85,8 @@ spec:
           value: https://localhost:8501
         - name: CONSUL_CACERT
           value: /consul/secure/ca.pem
+        - name: AGENT_SHUTDOWN_DELAY
+          value: 2s
         - name: POD_NAMESPACE
           valueFrom:
             fieldRef:

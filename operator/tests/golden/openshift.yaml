@@ -213,8 +213,9 @@ spec:
         app.kubernetes.io/name: consul
         consulcluster.dev/cluster: demo
         consulcluster.dev/role: server
-        consulcluster.dev/revision: 2882c41384
+        consulcluster.dev/revision: bac099aec9
       annotations:
+        consulcluster.dev/defaults: 0.4.0
         consulcluster.dev/dns-baseline: 'false'
     spec:
       serviceAccountName: demo
@@ -317,7 +318,7 @@ spec:
           name: demo-config
       - name: consul-revision
         configMap:
-          name: demo-config-a7697ff123
+          name: demo-config-306ecdb77e
       - name: consul-orders
         configMap:
           name: demo-config
@@ -401,8 +402,9 @@ spec:
         consulcluster.dev/cluster: demo
         consulcluster.dev/role: server
         consulcluster.dev/serves: 'true'
-        consulcluster.dev/revision: 2882c41384
+        consulcluster.dev/revision: bac099aec9
       annotations:
+        consulcluster.dev/defaults: 0.4.0
         consulcluster.dev/dns-baseline: 'false'
     spec:
       serviceAccountName: demo
@@ -453,6 +455,8 @@ spec:
               name: demo-config
               key: AGENT_SET_ASIDE_CLUSTER
               optional: true
+        - name: AGENT_SHUTDOWN_DELAY
+          value: 2s
         - name: POD_NAMESPACE
           valueFrom:
             fieldRef:
@@ -523,7 +527,7 @@ spec:
           name: demo-config
       - name: consul-revision
         configMap:
-          name: demo-config-a7697ff123
+          name: demo-config-306ecdb77e
       - name: consul-orders
         configMap:
           name: demo-config

@@ -377,8 +377,9 @@ spec:
         app.kubernetes.io/name: consul
         consulcluster.dev/cluster: demo
         consulcluster.dev/role: server
-        consulcluster.dev/revision: 116eb44d9a
+        consulcluster.dev/revision: 42b8764b1b
       annotations:
+        consulcluster.dev/defaults: 0.4.0
         consulcluster.dev/dns-baseline: 'true'
     spec:
       serviceAccountName: consul
@@ -504,7 +505,7 @@ spec:
           name: rules
       - name: consul-revision
         configMap:
-          name: demo-config-82d5331030
+          name: demo-config-d4aac6b5aa
       - name: consul-orders
         configMap:
           name: demo-config
@@ -588,8 +589,9 @@ spec:
         consulcluster.dev/cluster: demo
         consulcluster.dev/role: server
         consulcluster.dev/serves: 'true'
-        consulcluster.dev/revision: 116eb44d9a
+        consulcluster.dev/revision: 42b8764b1b
       annotations:
+        consulcluster.dev/defaults: 0.4.0
         consulcluster.dev/dns-baseline: 'true'
     spec:
       serviceAccountName: consul
@@ -648,6 +650,8 @@ spec:
           valueFrom:
             fieldRef:
               fieldPath: metadata.labels['zone']
+        - name: AGENT_SHUTDOWN_DELAY
+          value: 2s
         - name: POD_NAMESPACE
           valueFrom:
             fieldRef:
@@ -733,7 +737,7 @@ spec:
           name: rules
       - name: consul-revision
         configMap:
-          name: demo-config-82d5331030
+          name: demo-config-d4aac6b5aa
       - name: consul-orders
         configMap:
           name: demo-config

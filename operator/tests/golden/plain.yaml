@@ -213,8 +213,9 @@ spec:
         app.kubernetes.io/name: consul
         consulcluster.dev/cluster: demo
         consulcluster.dev/role: server
-        consulcluster.dev/revision: 0f252f7a84
+        consulcluster.dev/revision: d089ee2f1c
       annotations:
+        consulcluster.dev/defaults: 0.4.0
         consulcluster.dev/dns-baseline: 'false'
     spec:
       serviceAccountName: demo
@@ -320,7 +321,7 @@ spec:
           name: demo-config
       - name: consul-revision
         configMap:
-          name: demo-config-2fc03f31a8
+          name: demo-config-01ad6fbb05
       - name: consul-orders
         configMap:
           name: demo-config
@@ -404,8 +405,9 @@ spec:
         consulcluster.dev/cluster: demo
         consulcluster.dev/role: server
         consulcluster.dev/serves: 'true'
-        consulcluster.dev/revision: 0f252f7a84
+        consulcluster.dev/revision: d089ee2f1c
       annotations:
+        consulcluster.dev/defaults: 0.4.0
         consulcluster.dev/dns-baseline: 'false'
     spec:
       serviceAccountName: demo
@@ -459,6 +461,8 @@ spec:
               name: demo-config
               key: AGENT_SET_ASIDE_CLUSTER
               optional: true
+        - name: AGENT_SHUTDOWN_DELAY
+          value: 2s
         - name: POD_NAMESPACE
           valueFrom:
             fieldRef:
@@ -529,7 +533,7 @@ spec:
           name: demo-config
       - name: consul-revision
         configMap:
-          name: demo-config-2fc03f31a8
+          name: demo-config-01ad6fbb05
       - name: consul-orders
         configMap:
           name: demo-config

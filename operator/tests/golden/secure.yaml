@@ -314,8 +314,9 @@ spec:
         app.kubernetes.io/name: consul
         consulcluster.dev/cluster: demo
         consulcluster.dev/role: server
-        consulcluster.dev/revision: 04dd2c4748
+        consulcluster.dev/revision: 20b691e741
       annotations:
+        consulcluster.dev/defaults: 0.4.0
         consulcluster.dev/dns-baseline: 'false'
     spec:
       serviceAccountName: demo
@@ -435,7 +436,7 @@ spec:
           defaultMode: 288
       - name: consul-revision
         configMap:
-          name: demo-config-0a9d747248
+          name: demo-config-ef5f3afba6
       - name: consul-orders
         configMap:
           name: demo-config
@@ -519,8 +520,9 @@ spec:
         consulcluster.dev/cluster: demo
         consulcluster.dev/role: server
         consulcluster.dev/serves: 'true'
-        consulcluster.dev/revision: 04dd2c4748
+        consulcluster.dev/revision: 20b691e741
       annotations:
+        consulcluster.dev/defaults: 0.4.0
         consulcluster.dev/dns-baseline: 'false'
     spec:
       serviceAccountName: demo
@@ -581,6 +583,8 @@ spec:
           value: https://localhost:8501
         - name: CONSUL_CACERT
           value: /consul/secure/ca.pem
+        - name: AGENT_SHUTDOWN_DELAY
+          value: 2s
         - name: POD_NAMESPACE
           valueFrom:
             fieldRef:
@@ -658,7 +662,7 @@ spec:
           defaultMode: 288
       - name: consul-revision
         configMap:
-          name: demo-config-0a9d747248
+          name: demo-config-ef5f3afba6
       - name: consul-orders
         configMap:
           name: demo-config

@@ -59,8 +59,8 @@ async fn new_image_is_refused_if_its_agent_fails_validation_or_lacks_a_data_form
         (
             "older",
             0,
-            r#"{"Release": "0.6.0", "Formats": {"raft_log": "1"}}"#,
-            "needs an agent of release 0.7.0 or later",
+            r#"{"Release": "0.7.0", "Formats": {"raft_log": "1"}}"#,
+            "needs an agent of release 0.8.0 or later",
         ),
         ("hello", 0, "Hello!", "its entrypoint is not the agent"),
     ];

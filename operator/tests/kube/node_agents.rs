@@ -314,37 +314,6 @@ async fn windows_node_gets_an_agent_only_if_the_spec_selects_it() {
         .await;
 }
 
-#[tokio::test]
-async fn pod_templates_without_the_linux_node_selector_get_it_with_the_next_change() {
-    let platform = with_nodes(1).await;
-    let workloads = [("daemonsets", SET), ("statefulsets", "demo-server")];
-    let templates = || {
-        workloads.map(|(plural, name)| {
-            platform.world().get(plural, name).unwrap()["spec"]["template"].clone()
-        })
-    };
-    for (plural, name) in workloads {
-        let mut world = platform.world();
-        let pod = &mut world.edit(plural, name)["spec"]["template"]["spec"];
-        pod.as_object_mut()
-            .unwrap()
-            .shift_remove("nodeSelector")
-            .unwrap();
-    }
-    add_node(&platform, "windows", Node::Windows);
-
-    let before = templates();
-    rounds(&platform, 5).await;
-    assert_eq!(templates(), before);
-
-    platform.world().change("image", json!("agent:2"));
-    complete(&platform).await;
-    for template in templates() {
-        assert_eq!(template["spec"]["nodeSelector"], json!({OS: "linux"}));
-    }
-    assert!(platform.world().daemon_pods().into_keys().eq(["n00"]));
-}
-
 async fn change_team(platform: &FakeKube, team: Option<&str>) {
     set_team(platform, team);
     let has_team = |world: &World| {

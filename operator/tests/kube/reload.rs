@@ -190,7 +190,7 @@ async fn one_node_agent_loads_changed_settings_before_the_others() {
 }
 
 #[tokio::test]
-async fn node_agent_of_0_7_0_loads_its_mark_while_the_cluster_stays_ready() {
+async fn node_agent_without_its_mark_loads_it_while_the_cluster_stays_ready() {
     const MARK: &str = "operator-node-agent";
     let (platform, operator) = with_daemon_set().await;
     let is_marked = || {

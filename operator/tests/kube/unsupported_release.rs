@@ -1,9 +1,12 @@
-//! A cluster of a release before 0.7.0 is told to upgrade, and only its status is written.
+//! A cluster of a release before 0.8.0 is told to upgrade, and only its status is written.
 
 use serde_json::{Value, json};
 
-use crate::fake_kube::{FakeKube, UNSUPPORTED_RELEASE, World};
+use crate::fake_kube::{FakeKube, UNSUPPORTED_RELEASE};
 use crate::support::cluster::{ended, pods, rounds, settle, settled, three};
+
+const DEFAULTS: &str = "consulcluster.dev/defaults";
+const DNS_BASELINE: &str = "consulcluster.dev/dns-baseline";
 
 /// The writes of a new operator in a few reconciles, without those of the status and of Events.
 async fn writes(platform: &FakeKube) -> Vec<String> {
@@ -20,22 +23,19 @@ async fn assert_left_alone(platform: &FakeKube, cause: &str) {
     let stalled = platform.world().condition("Stalled");
     assert!(
         stalled.starts_with(&format!("True UpgradeRequired: {cause}"))
-            && stalled.contains("install operator 0.7.0"),
+            && stalled.contains("install operator 0.8.0"),
         "{stalled}"
     );
 }
 
-/// The pod spec of a pod or a workload.
-fn pod_spec<'a>(world: &'a mut World, plural: &str, name: &str) -> &'a mut Value {
-    let spec = &mut world.edit(plural, name)["spec"];
-    if plural == "pods" {
-        return spec;
-    }
-    &mut spec["template"]["spec"]
+fn set_image(platform: &FakeKube, pod: &str, image: &str) {
+    platform.world().edit("pods", pod)["spec"]["containers"][0]["image"] = json!(image);
 }
 
-fn set_image(platform: &FakeKube, pod: &str, image: &str) {
-    pod_spec(&mut platform.world(), "pods", pod)["containers"][0]["image"] = json!(image);
+/// Removes an annotation of a pod or a pod template.
+fn remove_annotation(pod: &mut Value, key: &str) {
+    let annotations = pod["metadata"]["annotations"].as_object_mut().unwrap();
+    annotations.shift_remove(key).unwrap();
 }
 
 #[tokio::test]
@@ -46,7 +46,7 @@ async fn an_old_agent_stalls_the_cluster_until_it_is_upgraded() {
         set_image(&platform, pod, UNSUPPORTED_RELEASE);
         platform.world().change("servers", json!(5));
         platform.world().change("networkPolicy", json!(true));
-        assert_left_alone(&platform, &format!("{pod} runs release 0.6.0")).await;
+        assert_left_alone(&platform, &format!("{pod} runs release 0.7.0")).await;
 
         set_image(&platform, pod, "agent:1");
         settle(&platform).await;
@@ -75,30 +75,52 @@ async fn the_stall_lasts_while_the_old_agents_do_not_respond() {
 }
 
 #[tokio::test]
-async fn a_pod_or_template_without_the_files_of_its_revision_stalls_the_cluster() {
-    let start = settled(json!({"servers": 3, "clientDaemonSet": true})).await;
-    for (plural, kind, name) in [
-        ("pods", "Pod", "demo-server-1"),
-        ("statefulsets", "StatefulSet", "demo-server"),
-        ("daemonsets", "DaemonSet", "demo-client-agent"),
+async fn a_pod_without_the_files_of_its_revision_stalls_the_cluster() {
+    let platform = settled(three()).await;
+    {
+        let mut world = platform.world();
+        let volumes = &mut world.edit("pods", "demo-server-1")["spec"]["volumes"];
+        let volumes = volumes.as_array_mut().unwrap();
+        volumes.retain(|volume| volume["name"] != "consul-revision");
+    }
+    platform.world().change("networkPolicy", json!(true));
+    assert_left_alone(&platform, "Pod demo-server-1 is from").await;
+}
+
+#[tokio::test]
+async fn an_old_template_stalls_the_cluster_although_its_agents_are_supported() {
+    let start = settled(json!({"servers": 3, "clients": 1, "clientDaemonSet": true})).await;
+    for (plural, kind, name, key) in [
+        ("statefulsets", "StatefulSet", "demo-server", DEFAULTS),
+        ("statefulsets", "StatefulSet", "demo-server", DNS_BASELINE),
+        ("statefulsets", "StatefulSet", "demo-client", DNS_BASELINE),
+        ("daemonsets", "DaemonSet", "demo-client-agent", DNS_BASELINE),
     ] {
         let platform = start.fork();
-        let volumes = pod_spec(&mut platform.world(), plural, name)["volumes"].take();
-        let mut old = volumes.as_array().unwrap().clone();
-        old.retain(|volume| volume["name"] != "consul-revision");
-        pod_spec(&mut platform.world(), plural, name)["volumes"] = json!(old);
+        let template = platform.world().edit(plural, name)["spec"]["template"].clone();
+        let mut old = template.clone();
+        remove_annotation(&mut old, key);
+        platform.world().edit(plural, name)["spec"]["template"] = old;
         platform.world().change("networkPolicy", json!(true));
         assert_left_alone(&platform, &format!("{kind} {name} is from")).await;
 
-        pod_spec(&mut platform.world(), plural, name)["volumes"] = volumes;
+        platform.world().edit(plural, name)["spec"]["template"] = template;
         settle(&platform).await;
-        assert!(
-            platform
-                .world()
-                .get("networkpolicies", "demo-server")
-                .is_some()
-        );
+        let world = platform.world();
+        assert!(world.get("networkpolicies", "demo-server").is_some());
     }
+}
+
+#[tokio::test]
+async fn a_server_without_the_defaults_stalls_the_cluster_only_without_its_stateful_set() {
+    let platform = settled(json!({"servers": 1})).await;
+    remove_annotation(platform.world().edit("pods", "demo-server-0"), DEFAULTS);
+    rounds(&platform, 3).await;
+    assert!(platform.world().condition("Ready").starts_with("True"));
+
+    platform.world().remove("statefulsets", "demo-server");
+    platform.world().edit("pods", "demo-server-0")["metadata"]["ownerReferences"] = json!([]);
+    assert_left_alone(&platform, "Pod demo-server-0 is from").await;
 }
 
 #[tokio::test]
@@ -106,37 +128,25 @@ async fn a_hibernated_cluster_wakes_unless_it_is_from_an_old_release() {
     let start = settled(three()).await;
     assert!(start.hibernate(&start.operator()).await, "{}", start.why());
     start.world().change("hibernate", json!(false));
-    let forget_selector = |platform: &FakeKube| {
-        pod_spec(&mut platform.world(), "statefulsets", "demo-server")["nodeSelector"] = json!({});
-    };
-    let forget_version = |platform: &FakeKube| {
-        platform.world().edit("consulclusters", "demo")["status"]["version"] = Value::Null;
-    };
 
     let old = start.fork();
-    forget_selector(&old);
-    forget_version(&old);
+    old.world().edit("consulclusters", "demo")["status"]["version"] = json!("0.7.0");
     assert_left_alone(&old, "StatefulSet demo-server is from").await;
 
-    // Operator 0.7.0 keeps no version, and an older template may have an image of 0.7.0.
-    let edits: [&dyn Fn(&FakeKube); 2] = [&forget_version, &forget_selector];
-    for edit in edits {
-        let platform = start.fork();
-        edit(&platform);
-        settle(&platform).await;
-        ended(&platform, 3, "woken");
-    }
+    start.world().edit("consulclusters", "demo")["status"]["version"] = Value::Null;
+    settle(&start).await;
+    ended(&start, 3, "woken");
 }
 
 #[tokio::test]
-async fn a_cluster_of_release_0_7_0_is_ready_without_a_write() {
+async fn a_cluster_of_the_oldest_release_is_ready_without_a_write() {
     let platform = settled(json!({"servers": 3, "clients": 1})).await;
-    // That release also wrote the configuration to the shared ConfigMap.
+    // An earlier release may have left the configuration in the shared ConfigMap.
     platform.world().edit("configmaps", "demo-config")["data"] = json!({"agent.json": "{}"});
     let before = pods(&platform);
 
     assert_eq!(writes(&platform).await, [""; 0]);
     assert_eq!(pods(&platform), before);
-    assert_eq!(platform.world().cluster()["status"]["version"], "0.7.0");
+    assert_eq!(platform.world().cluster()["status"]["version"], "0.8.0");
     assert!(platform.world().condition("Ready").starts_with("True"));
 }

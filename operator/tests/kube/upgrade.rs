@@ -53,9 +53,7 @@ async fn assert_continues(record: &str) {
 
 #[tokio::test]
 async fn rollout_that_failed_under_an_older_operator_restarts_nothing_until_a_retry() {
-    // The settings hash of the older releases omits the reloadable settings of a role.
-    let clients = json!({"config": {"log_level": "WARN"}});
-    let fields = json!({"env": Flaw::Exits(5).env(), "clientPods": clients});
+    let fields = json!({"env": Flaw::Exits(5).env()});
     let (start, mut timeline) = edited(fields).await;
     timeline.until("the rollback", 180, is_rolled_back).await;
 

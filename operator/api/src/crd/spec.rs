@@ -269,7 +269,7 @@ pub struct UpdatePolicy {
     pub check_image: Option<bool>,
     /// Take a snapshot before the servers change to another image, and before they are scaled down.
     /// Requires a ConsulSnapshotSchedule that is not suspended, and uses that schedule's destination.
-    /// Default: true for new clusters.
+    /// Default: true.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub snapshot_before_change: Option<bool>,
 }

@@ -63,7 +63,8 @@ pub(super) fn add_to_template(template: &mut Template, cluster: &ConsulCluster, 
 /// may have expired by then. The operator removes an agent whose pod is gone for good, if it can put the mark in its node's
 /// metadata.
 ///
-/// `same` is the live template, if it has the same revision. It keeps its setting, so that an operator upgrade restarts nothing.
+/// `same` is the live template, if it has the same revision. It keeps its setting, because the room for the mark depends on
+/// reloadable settings, whose change must restart nothing.
 pub(super) fn stay_on_restart(
     template: &mut Template,
     cluster: &ConsulCluster,

@@ -1,16 +1,16 @@
 //! Whether agents answer DNS queries from other pods. A query needs no ACL token, so they do that only with `spec.dns`.
 //!
-//! Revision labels of release 0.7.0 do not cover `spec.dns`, and must not change. So a cluster records in [`names::DNS_BASELINE`]
+//! The hash of a pod template does not cover `spec.dns`, and must not change. So a cluster records in [`names::DNS_BASELINE`]
 //! whether it had `spec.dns` at first, and its revisions get other labels while the spec differs from that baseline.
 
 use kube::ResourceExt as _;
 
+use super::names;
 use super::revision::Revision;
-use super::{Workload, names};
 use crate::snapshot::KubeObjects;
 use operator_api::crd::ConsulCluster;
 use operator_api::k8s::annotate;
-use operator_api::k8s::types::{ObjectMeta, PodTemplateSpec};
+use operator_api::k8s::types::ObjectMeta;
 use operator_plan::pods::Template;
 
 /// Sidecars can still query their agent. The agent looks up its loopback addresses, because a pod may have only IPv4 or IPv6.
@@ -26,15 +26,6 @@ pub(crate) fn fill_in(cluster: &mut ConsulCluster, objects: &KubeObjects) {
     annotations.insert(names::DNS_BASELINE.to_owned(), baseline.to_string());
 }
 
-/// Whether some agents answer other pods without `spec.dns`, until they get their next revision.
-pub(crate) fn closes_with_next_revision(cluster: &ConsulCluster, objects: &KubeObjects) -> bool {
-    let sets = objects.servers.iter().chain(&objects.clients);
-    let mut templates = sets
-        .filter_map(Workload::template)
-        .chain(objects.daemon_set.as_ref().and_then(Workload::template));
-    !baseline(cluster) && !is_requested(cluster) && !templates.all(follows_spec)
-}
-
 /// The revision, with other hashes if `spec.dns` differs from the baseline.
 pub(super) fn revision(cluster: &ConsulCluster, revision: Revision) -> Revision {
     if is_requested(cluster) == baseline(cluster) {
@@ -47,21 +38,16 @@ pub(super) fn revision(cluster: &ConsulCluster, revision: Revision) -> Revision 
     }
 }
 
-/// Records the baseline, and binds DNS to the loopback address unless the spec asks for more. `same` is the live template, if it
-/// has the same revision. One from release 0.7.0 stays as it is, so that an operator upgrade restarts nothing.
+/// Records the baseline, and binds DNS to the loopback address unless the spec asks for more.
 pub(super) fn add_to_template(
     template: &mut Template,
     workload: &mut ObjectMeta,
     cluster: &ConsulCluster,
-    same: Option<&PodTemplateSpec>,
 ) {
     let baseline = baseline(cluster).to_string();
     annotate(workload, names::DNS_BASELINE, &baseline);
-    if !same.is_none_or(follows_spec) {
-        return;
-    }
-
     annotate(template.metadata(), names::DNS_BASELINE, baseline);
+
     if !is_requested(cluster) {
         // Insert right after the sub-command, so that `spec.extraArgs` take precedence.
         let args = template.agent().args.get_or_insert_default();
@@ -75,10 +61,6 @@ fn is_requested(cluster: &ConsulCluster) -> bool {
 
 fn baseline(cluster: &ConsulCluster) -> bool {
     recorded(&cluster.metadata).unwrap_or_else(|| is_requested(cluster))
-}
-
-fn follows_spec(template: &PodTemplateSpec) -> bool {
-    template.metadata.as_ref().and_then(recorded).is_some()
 }
 
 fn recorded(metadata: &ObjectMeta) -> Option<bool> {

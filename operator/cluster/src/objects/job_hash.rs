@@ -1,7 +1,7 @@
 //! The hash by which the operator recognises a data copy Job.
 //!
 //! The hash is computed over JSON text whose fields are in a fixed order. With another order, an operator upgrade would
-//! interrupt a copy that 0.7.0 began. New fields need no entry here.
+//! interrupt a copy that the last release began. New fields need no entry here.
 
 use serde_json::{Value, json};
 

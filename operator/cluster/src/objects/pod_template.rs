@@ -7,13 +7,14 @@ use serde_json::Value;
 use super::revision::Revision;
 use super::support::{self, permit_of};
 use super::{client_data, external_access, names, own_name};
-use crate::defaults;
 use operator_api::crd::ConsulCluster;
 use operator_api::k8s::types::{Container, ContainerPort, EnvFromSource, IntOrString};
 use operator_api::k8s::{
     annotate, config_map_volume, empty_dir, field_variable, push, read_only_mount, variable,
 };
 use operator_api::typed;
+use operator_plan::agent_config;
+use operator_plan::live_settings::Settings;
 use operator_plan::plan::Mode;
 use operator_plan::plan::rollout::Role;
 use operator_plan::pods::{self, Pod, PodKind, Template};
@@ -28,6 +29,9 @@ pub(super) const CONFIG: &str = "/consul/config";
 /// How long a server keeps accepting connections after its pod was deleted, because kube-proxy updates its rules at most once a
 /// second. A `preStop` hook is not used, because its sleep action needs Kubernetes 1.30.
 const SHUTDOWN_DELAY: &str = "2s";
+
+/// Value of [`names::DEFAULTS`]. The revision hash covers it, so another value would restart every server.
+const DEFAULTS: &str = "0.4.0";
 
 /// The kind of agent that a pod template runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -75,13 +79,12 @@ impl PodRole {
     }
 }
 
-/// The pod template without the label [`names::REVISION`], and the hashes of its revision. They include `own`, the text of the
-/// role's own settings.
+/// The pod template without the label [`names::REVISION`], and the hashes of its revision. Of the settings, they cover only those
+/// that need a restart.
 pub(super) fn template(
     cluster: &ConsulCluster,
     image: &str,
     what: PodRole,
-    own: &str,
 ) -> (Template, Revision) {
     let template = unnamed(cluster, image, what);
     // Hash the first server as a regular server. The two templates differ only in `-bootstrap`.
@@ -101,6 +104,7 @@ pub(super) fn template(
     // restart.
     let mut lasting = lasting.to_json();
     lasting.sort_all_objects();
+    let own = agent_config::revision_text(&Settings::of_role(cluster, what.mode()).restart);
     let hash = |template: &str, config: &str| {
         operator_plan::plan::hash(&format!("{template}\n{config}{own}"))
     };
@@ -153,13 +157,13 @@ pub(super) fn unnamed(cluster: &ConsulCluster, image: &str, what: PodRole) -> Te
     {
         annotate(template.metadata(), names::TOKEN_SERIAL, serial);
     }
-    if what.is_server() && defaults::are_noted(&cluster.metadata) {
-        annotate(template.metadata(), names::DEFAULTS, defaults::RELEASE);
-        // The first server needs no shutdown delay, because no Service routes to it.
-        if what == PodRole::Servers && !pods::has_name(&cluster.spec.env, names::SHUTDOWN_DELAY) {
-            let delay = variable(names::SHUTDOWN_DELAY, SHUTDOWN_DELAY);
-            push(&mut template.agent().env, delay);
-        }
+    if what.is_server() {
+        annotate(template.metadata(), names::DEFAULTS, DEFAULTS);
+    }
+    // The first server needs no shutdown delay, because no Service routes to it.
+    if what == PodRole::Servers && !pods::has_name(&cluster.spec.env, names::SHUTDOWN_DELAY) {
+        let delay = variable(names::SHUTDOWN_DELAY, SHUTDOWN_DELAY);
+        push(&mut template.agent().env, delay);
     }
     template
 }

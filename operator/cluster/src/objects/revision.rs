@@ -3,7 +3,7 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use super::names;
-use operator_api::k8s::annotate;
+use operator_api::k8s::{annotate, annotation};
 
 /// Hashes of the pod template and the configuration that pods are started with.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,6 +19,30 @@ pub(super) struct Revision {
 const RESIZABLE_MAX: usize = 8;
 
 impl Revision {
+    /// Replaces the hashes that the annotation [`names::KEPT_REVISION`] of the live workload lists, and copies the annotation to
+    /// `workload`. Release 0.8.0 wrote it, and named pods and ConfigMaps after the kept hashes, which cannot be computed again.
+    pub(super) fn with_kept_hashes(
+        self,
+        workload: &mut ObjectMeta,
+        live: Option<&ObjectMeta>,
+    ) -> Self {
+        let Some(note) = live.and_then(|live| annotation(live, names::KEPT_REVISION)) else {
+            return self;
+        };
+        // The annotation outlasts its revision, so that a reverted change leads back to the kept hashes.
+        annotate(workload, names::KEPT_REVISION, note);
+
+        let kept = |hash: &str| {
+            let mut pairs = note.split(' ').filter_map(|pair| pair.split_once('='));
+            let found = pairs.find(|(computed, _)| *computed == hash);
+            found.map_or(hash, |(_, kept)| kept).to_owned()
+        };
+        Revision {
+            current: kept(&self.current),
+            without_resources: kept(&self.without_resources),
+        }
+    }
+
     /// Records in an annotation which revision labels differ from this one only in the agent's resources. This cannot be
     /// recomputed from a pod, because the hashes cover the resources as written in the spec, and the API server stores them in
     /// normalized form.

@@ -10,8 +10,7 @@ use operator_plan::autoscalers::DISPOSABLE_VOLUMES;
 use operator_plan::placement::keep_apart;
 use operator_plan::pods::Template;
 
-/// Adds the defaults. `same` is the live template if it has the same revision. A template that lacks them gets them only with its
-/// next revision, so that an operator upgrade restarts nothing.
+/// Adds the defaults. `same` is the live template if it has the same revision.
 pub(super) fn add_defaults(
     template: &mut Template,
     cluster: &ConsulCluster,
@@ -22,7 +21,7 @@ pub(super) fn add_defaults(
         separate_servers(template, cluster, same);
     }
     // Autoscalers ignore the pods of a DaemonSet.
-    if role == PodRole::Clients && same.is_none_or(names_disposable_volumes) {
+    if role == PodRole::Clients {
         name_disposable_volumes(template);
     }
 }
@@ -40,20 +39,15 @@ fn separate_servers(
     let has_required = required.is_some_and(|terms| !terms.is_empty());
     let has_preferred = preferred.is_some_and(|terms| !terms.is_empty());
 
-    let live = same.map(|live| live.spec.clone().unwrap_or_default());
     let pod = template.pod();
 
     // A preference for separate zones cannot override the user's rules if all of them are required.
-    let prefers_zones = live
-        .as_ref()
-        .is_none_or(|live| live.topology_spread_constraints.is_some());
-    if prefers_zones && has_required && !has_preferred && pod.topology_spread_constraints.is_none()
-    {
+    if has_required && !has_preferred && pod.topology_spread_constraints.is_none() {
         pod.topology_spread_constraints = Some(vec![defaults::zone_spread(name)]);
     }
 
     // Keep the terms that the move of a server has added.
-    let mut live = live.unwrap_or_default();
+    let mut live = same.and_then(|live| live.spec.clone()).unwrap_or_default();
     for term in keep_apart::required_terms(&mut live)
         .drain(..)
         .filter(keep_apart::is_term)
@@ -76,12 +70,6 @@ fn name_disposable_volumes(template: &mut Template) {
         .or_insert_with(|| names.join(","));
 }
 
-fn names_disposable_volumes(template: &PodTemplateSpec) -> bool {
-    let metadata = template.metadata.as_ref();
-    let annotations = metadata.and_then(|metadata| metadata.annotations.as_ref());
-    annotations.is_some_and(|all| all.contains_key(DISPOSABLE_VOLUMES))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -89,7 +77,7 @@ mod tests {
     use crate::objects::pod_template::unnamed;
 
     #[test]
-    fn a_template_without_the_defaults_gets_them_only_with_its_next_revision() {
+    fn defaults_are_added_and_do_not_change_within_a_revision() {
         let cluster = cluster(
             "{affinity: {podAntiAffinity: {requiredDuringSchedulingIgnoredDuringExecution: [{topologyKey: rack}]}}}",
         );
@@ -99,12 +87,11 @@ mod tests {
                 add_defaults(&mut template, &cluster, role, same);
                 template.typed
             };
-            let old = unnamed(&cluster, "agent:1", role).typed;
+            let bare = unnamed(&cluster, "agent:1", role).typed;
             let new = with_defaults(None);
 
-            assert_ne!(new, old);
+            assert_ne!(new, bare);
             assert!(!format!("{new:?}").contains(keep_apart::LABEL));
-            assert_eq!(with_defaults(Some(&old)), old);
             assert_eq!(with_defaults(Some(&new)), new);
         }
     }

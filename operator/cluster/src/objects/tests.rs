@@ -5,7 +5,7 @@ use serde::Deserialize as _;
 use super::*;
 use crate::fixtures::{cluster, parse};
 use operator_api::crd::{Security, Stage};
-use operator_api::k8s::types::{Job, StatefulSet};
+use operator_api::k8s::types::{DaemonSet, Job, StatefulSet};
 use operator_plan::plan::rollout::check::CheckSize;
 use operator_plan::pods::Manifest;
 use serde_json::{Value, json};
@@ -285,7 +285,7 @@ fn security_secret_is_deleted_with_the_cluster_only_if_the_volumes_are() {
     }
 }
 
-/// The hashes are those of release 0.7.0.
+/// The hashes are those of the last release.
 #[test]
 fn raw_env_volumes_and_sidecars_are_passed_to_pods_and_hashes_unchanged() {
     let unknown = json!({"name": "a", "mountPath": "/a", "image": "b", "resources": {"cpu": 1}});
@@ -306,7 +306,7 @@ fn raw_env_volumes_and_sidecars_are_passed_to_pods_and_hashes_unchanged() {
 
     let (copy, _) = copy_of(&spec.to_string(), Stage::Full, Stage::Full);
     let copy = crate::pod_status::revision(copy.metadata());
-    assert_eq!([set.typed.revision(), copy], ["60086c8d0e", "56e2eecf95"]);
+    assert_eq!([set.typed.revision(), copy], ["34fc1560b7", "56e2eecf95"]);
 }
 
 #[test]
@@ -376,6 +376,47 @@ fn node_agents_with_persistent_data_stop_without_leaving_from_their_next_revisio
     assert!(stays(&next(&live, "example.org/agent:2")));
 }
 
+fn node_agents(config: &str, live: Option<&DaemonSet>) -> DaemonSet {
+    let spec = format!("{{clientDaemonSet: true, clientPods: {{config: {config}}}}}");
+    client_daemon(&cluster(&spec), IMAGE, live).typed
+}
+
+#[test]
+fn only_settings_that_need_a_restart_change_the_template() {
+    let plain = node_agents("{}", None);
+    assert_eq!(node_agents("{log_level: warn}", Some(&plain)), plain);
+
+    let changed = node_agents("{enable_debug: true}", Some(&plain));
+    assert_ne!(changed.revision(), plain.revision());
+}
+
+#[test]
+fn kept_hashes_last_through_reloads_and_a_reverted_change() {
+    let (_, computed) = pod_template::template(
+        &cluster("{clientDaemonSet: true, clientPods: {config: {}}}"),
+        IMAGE,
+        PodRole::ClientAgents,
+    );
+    let note = format!(
+        "{}=label {}=files",
+        computed.current, computed.without_resources
+    );
+    let files = names::config_files("demo", "files");
+    let mut live = node_agents("{log_level: warn}", None);
+    operator_api::k8s::annotate(&mut live.metadata, names::KEPT_REVISION, note);
+
+    for (config, is_kept) in [
+        ("{log_level: warn}", true),
+        ("{log_level: info}", true),
+        ("{enable_debug: true}", false),
+        ("{}", true),
+    ] {
+        live = node_agents(config, Some(&live));
+        assert_eq!(live.revision() == "label", is_kept, "{config}");
+        assert_eq!(live.files() == Some(files.as_str()), is_kept, "{config}");
+    }
+}
+
 #[test]
 fn bootstrap_server_of_a_single_server_cluster_has_no_leave_on_terminate() {
     let leaves = |spec: &str| {
@@ -435,9 +476,10 @@ fn variables_volumes_and_mounts_that_the_operator_sets_are_on_the_reserved_lists
     for pod in pod_specs(&secure(full())) {
         let agent = &pod["containers"][0];
         for name in texts(&agent["env"], "name") {
-            // The spec may define POD_NAMESPACE; the operator then omits its own.
+            // The spec may define these; the operator then omits its own.
+            let is_default = ["POD_NAMESPACE", names::SHUTDOWN_DELAY].contains(&name.as_str());
             assert!(
-                OPERATOR_VARIABLES.contains(&name.as_str()) || name == "POD_NAMESPACE",
+                OPERATOR_VARIABLES.contains(&name.as_str()) || is_default,
                 "{name}"
             );
         }

@@ -1,8 +1,7 @@
 //! StatefulSets and the DaemonSet.
 
-use super::pod_template::PodRole;
-use super::{client_data, config_files, dns_port, names, own_name, role_settings, scheduling};
-use crate::rollout::stored_record;
+use super::pod_template::{self, PodRole};
+use super::{client_data, config_files, dns_port, names, own_name, scheduling};
 use crate::{pod_status, trial};
 use operator_api::crd::{ConsulCluster, Retention, Storage};
 use operator_api::k8s::types::{
@@ -15,12 +14,10 @@ use operator_plan::common_metadata;
 use operator_plan::pods::{self, Manifest, Template};
 
 /// A workload that exists.
-pub(super) struct Live<'a> {
-    pub metadata: &'a ObjectMeta,
+struct Live<'a> {
+    metadata: &'a ObjectMeta,
     /// Its pod template, and during a rollout also the last good one.
     templates: Vec<PodTemplateSpec>,
-    /// The revision label of its stored rollout. After a rollback, no template has that label.
-    tried: Option<String>,
 }
 
 impl<'a> Live<'a> {
@@ -29,13 +26,7 @@ impl<'a> Live<'a> {
         Live {
             metadata: set.meta(),
             templates: templates.chain(trial::former_template(set)).collect(),
-            tried: stored_record(set).map(|record| record.rollout.change.template),
         }
-    }
-
-    /// Whether one of the templates or the stored rollout has this revision label.
-    pub(super) fn knows(&self, label: &str) -> bool {
-        self.template(label).is_some() || self.tried.as_deref() == Some(label)
     }
 
     fn template(&self, label: &str) -> Option<&PodTemplateSpec> {
@@ -282,11 +273,16 @@ fn labelled_template(
 ) -> Template {
     let live = live.map(Live::new);
     let live = live.as_ref();
-    let (mut template, revision) = role_settings::template(cluster, image, role, workload, live);
+    let live_metadata = live.map(|live| live.metadata);
+    let (mut template, mut revision) = pod_template::template(cluster, image, role);
+    if role.is_server() {
+        revision = config_files::server_revision(cluster, revision);
+    }
+    let revision = revision.with_kept_hashes(workload, live_metadata);
     let revision = dns_port::revision(cluster, revision);
 
     if role == PodRole::Servers && cluster.spec.resources.is_some() {
-        revision.note_resizable(workload, live.map(|live| live.metadata));
+        revision.note_resizable(workload, live_metadata);
     }
     config_files::mount(&mut template, cluster, role, &revision);
     let label = revision.current;
@@ -300,12 +296,8 @@ fn labelled_template(
     );
     common_metadata::add(template.metadata(), &common);
 
-    // A template without the OS selector gets it only with its next revision, so that an operator upgrade restarts nothing.
-    if same.is_none_or(pods::selects_os) {
-        pods::select_linux(&mut template);
-    }
-
-    dns_port::add_to_template(&mut template, workload, cluster, same);
+    pods::select_linux(&mut template);
+    dns_port::add_to_template(&mut template, workload, cluster);
     client_data::stay_on_restart(&mut template, cluster, role, same);
     scheduling::add_defaults(&mut template, cluster, role, same);
 

@@ -10,7 +10,7 @@ use crate::objects::{self, PodRole, replica_count};
 use crate::rollout::{skips_trial, stored_record};
 use crate::snapshot::Snapshot;
 use crate::trial::{Fallback, former_template};
-use crate::{node_agents, old_formats, pod_status};
+use crate::{node_agents, pod_status};
 use operator_plan::observe::ImageCheckState;
 use operator_plan::plan::Mode;
 use operator_plan::plan::rollout::{Revision, Role, Workload};
@@ -41,13 +41,7 @@ pub(super) fn workloads(
                 Some((Role::NodeAgents, workload))
             }),
         };
-        let Some((role, mut workload)) = found else {
-            continue;
-        };
-        if let Some(record) = &mut workload.record {
-            old_formats::adopt_change(snapshot, wanted.role, &mut record.rollout.change);
-        }
-        workloads.insert(role, workload);
+        workloads.extend(found);
     }
     workloads
 }

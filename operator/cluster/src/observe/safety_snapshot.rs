@@ -1,9 +1,9 @@
 //! The `ConsulSnapshot` that a change of the image or a scale-down waits for.
 
 use crate::objects::{Workload as _, replica_count};
+use crate::pod_status;
 use crate::snapshot::{SafetySnapshotLookup, Snapshot};
 use crate::trial::Fallback;
-use crate::{defaults, pod_status};
 use operator_api::crd::{ConsulSnapshotStatus, JobPhase};
 use operator_backup::job::short;
 use operator_plan::observe::{SafetySnapshot, SafetySnapshotState};
@@ -42,14 +42,7 @@ pub(crate) fn change(snapshot: &Snapshot, image: &str) -> Change {
     let Snapshot {
         cluster, objects, ..
     } = snapshot;
-    // Off for a cluster without the defaults: a broken snapshot destination must not start to block their changes.
-    let is_new = defaults::are_noted(&cluster.metadata);
-    if !cluster
-        .spec
-        .update_policy
-        .snapshot_before_change
-        .unwrap_or(is_new)
-    {
+    if cluster.spec.update_policy.snapshot_before_change == Some(false) {
         return Change::None;
     }
     let (Some(set), None) = (&objects.servers, objects.hibernation()) else {

@@ -7,9 +7,8 @@ use kube::ResourceExt as _;
 use super::results::Results;
 use super::{Input, Memory, spec_warnings};
 use crate::events::{self, ClusterEvent, warning};
-use crate::objects::dns_port;
 use crate::snapshot::Snapshot;
-use crate::{defaults, names, pod_status};
+use crate::{names, pod_status};
 use operator_plan::plan::Step;
 use operator_plan::security;
 
@@ -95,8 +94,6 @@ fn warnings(input: Input<'_>) -> Vec<ClusterEvent> {
         .map(|note| ("OutOfMemory", note))
         .chain(new_failure.map(|failure| ("TrialFailed", failure.to_string())))
         .chain(best_effort(snapshot).map(|note| ("BestEffort", note)))
-        .chain(former_defaults(snapshot).map(|note| ("FormerDefaults", note)))
-        .chain(open_dns(snapshot).map(|note| ("OpenDnsPort", note)))
         .chain(spec_warnings::all(snapshot))
         .chain(skipped.map(|note| ("CheckSkipped", note.clone())))
         .map(|(reason, note)| warning(reason, note))
@@ -117,27 +114,9 @@ pub(super) fn out_of_memory(snapshot: &Snapshot, now: Timestamp) -> impl Iterato
     })
 }
 
-fn open_dns(snapshot: &Snapshot) -> Option<String> {
-    dns_port::closes_with_next_revision(&snapshot.cluster, &snapshot.objects).then(|| {
-        "every pod can query the agents' DNS port without a token, until their next rollout closes it: set spec.dns if applications use this port, or run kubectl consulcluster restart to close it now".to_owned()
-    })
-}
-
 fn best_effort(snapshot: &Snapshot) -> Option<String> {
     let class = |pod: &Pod| pod.status.as_ref()?.qos_class.clone();
     let mut servers = snapshot.objects.server_pods(&snapshot.name);
     servers.find(|(_, pod)| class(pod).as_deref() == Some("BestEffort"))?;
     Some("the servers request no CPU or memory, so writes can fail when other pods on their nodes are busy: set spec.resources.requests, such as cpu: 100m and memory: 128Mi".to_owned())
-}
-
-fn former_defaults(snapshot: &Snapshot) -> Option<String> {
-    let name = &snapshot.name;
-    let namespace = &snapshot.namespace;
-    let key = names::DEFAULTS;
-    let release = defaults::RELEASE;
-    (!defaults::are_noted(&snapshot.cluster.metadata)).then(|| {
-            format!(
-                "the servers lack the defaults of release {release}: resource requests, spreading over zones and a shutdown delay; to restart the servers with these defaults, run: kubectl annotate consulcluster {name} --namespace {namespace} {key}={release}"
-            )
-        })
 }

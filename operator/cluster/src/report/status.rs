@@ -298,20 +298,8 @@ fn add_note(status: &mut ConsulClusterStatus, text: &str) {
 
 /// Whether the status should be written. Changes of log indexes are ignored, or a busy cluster would cause constant writes.
 fn is_changed(before: Option<&ConsulClusterStatus>, after: &ConsulClusterStatus) -> bool {
-    // The CRD of release 0.7.0 drops the nodes and what follows from them, so their absence alone must not cause a write.
-    let mut stored_members = before.iter().flat_map(|status| &status.members);
-    let stores_nodes = stored_members.any(|member| member.node.is_some());
-
     let comparable = |status: &ConsulClusterStatus| {
         let mut status = status.clone();
-        if !stores_nodes {
-            status.failure_tolerance = None;
-            for member in &mut status.members {
-                member.node = None;
-                member.zone = None;
-            }
-        }
-
         status.last_log_index = None;
         for member in &mut status.members {
             member.last_log_index = None;
@@ -319,28 +307,4 @@ fn is_changed(before: Option<&ConsulClusterStatus>, after: &ConsulClusterStatus)
         status
     };
     before.map(comparable) != Some(comparable(after))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use operator_api::crd::MemberStatus;
-
-    fn status(node: Option<&str>) -> ConsulClusterStatus {
-        let member = MemberStatus {
-            node: node.map(str::to_owned),
-            ..MemberStatus::default()
-        };
-        ConsulClusterStatus {
-            failure_tolerance: node.map(|_| 0),
-            members: vec![member],
-            ..ConsulClusterStatus::default()
-        }
-    }
-
-    #[test]
-    fn another_node_is_a_change_but_a_node_that_an_older_crd_has_dropped_is_not() {
-        assert!(is_changed(Some(&status(Some("a"))), &status(Some("b"))));
-        assert!(!is_changed(Some(&status(None)), &status(Some("b"))));
-    }
 }

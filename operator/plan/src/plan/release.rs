@@ -4,16 +4,11 @@ use super::Stall;
 use crate::observe::{BootstrapState, Observed};
 
 /// The oldest release whose agents and pods are supported.
-pub const OLDEST: &str = "0.7.0";
+pub const OLDEST: &str = "0.8.0";
 
 /// Whether this version is before [`OLDEST`]. False for an empty version, which is unknown.
 pub fn is_unsupported(version: &str) -> bool {
-    !version.is_empty() && is_before(version, OLDEST)
-}
-
-/// Whether a version is older than a release.
-pub fn is_before(version: &str, release: &str) -> bool {
-    numbers(version) < numbers(release)
+    !version.is_empty() && numbers(version) < numbers(OLDEST)
 }
 
 /// The parts of a version, for comparison.
@@ -48,10 +43,10 @@ mod tests {
 
     #[test]
     fn only_versions_before_the_oldest_release_are_unsupported() {
-        for version in ["0.1.0", "0.6.0", "0.6.12"] {
+        for version in ["0.1.0", "0.7.0", "0.7.12"] {
             assert!(is_unsupported(version), "{version}");
         }
-        for version in ["", "0.7.0", "0.7.0-rc.1", "0.8.0", "0.10.0", "1.0.0"] {
+        for version in ["", "0.8.0", "0.8.0-rc.1", "0.9.0", "0.10.0", "1.0.0"] {
             assert!(!is_unsupported(version), "{version}");
         }
     }

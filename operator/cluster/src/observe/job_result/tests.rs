@@ -26,7 +26,7 @@ fn impossible(why: &str) -> CheckResult {
 
 #[test]
 fn a_successful_validation_reports_the_supported_formats() {
-    let report = r#"{"Version":"1.19.0","Release":"0.7.0","Formats":{"raft_log":"1-2"}}"#;
+    let report = r#"{"Version":"1.19.0","Release":"0.8.0","Formats":{"raft_log":"1-2"}}"#;
     let CheckResult::Understands(formats) = result(ended(0, report)) else {
         panic!("expected a report of the supported formats");
     };
@@ -61,8 +61,8 @@ fn mount_error_of_a_config_map_is_not_attributed_to_a_volume_claim() {
 
 #[test]
 fn an_image_of_an_unsupported_release_is_refused() {
-    let why = "this operator needs an agent of release 0.7.0 or later";
-    for report in [r#"{"Release":"0.6.0","Formats":{}}"#, r#"{"Formats":{}}"#] {
+    let why = "this operator needs an agent of release 0.8.0 or later";
+    for report in [r#"{"Release":"0.7.0","Formats":{}}"#, r#"{"Formats":{}}"#] {
         assert_eq!(
             result(ended(0, report)),
             CheckResult::Refused(why.to_owned())

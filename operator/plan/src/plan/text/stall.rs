@@ -318,8 +318,8 @@ impl Display for Cause<'_> {
             } => write!(
                 f,
                 "{subject} is from a release before {OLDEST}, so this operator changes nothing: install operator {OLDEST}, \
-                 wake the cluster if it is hibernated, change spec.image to an image of {OLDEST} so that all pods are \
-                 replaced, and then upgrade the operator again"
+                 wake the cluster if it is hibernated, follow the Event FormerDefaults if there is one, replace all pods by \
+                 changing spec.image to an image of {OLDEST} or with kubectl consulcluster restart, and then upgrade the operator again"
             ),
             Stall::ImageRefused {
                 image,
