@@ -4,20 +4,22 @@
 //! Each release has these files in `tests/data-dirs`:
 //! - `data/`: the data directory of a killed server, with rows in both the Raft snapshot and the log
 //! - `state.snap`: the result of `agent snapshot save`
+//! - `state.snap.age`, `snapshot.key` (since 0.8.0): an encrypted snapshot of the same state, and its private key
 //! - `contents.json`: keys, locks, services and the cluster ID
 //! - `config.json`, `answers.json` (since 0.2.0): the server's configuration and responses. Today's responses may only add
 //!   to them.
 //! - `client/` (since 0.3.0), `client.json` (since 0.4.0): a killed client's data directory, and its services and checks
 //! - `secondary/` (since 0.5.0): the data directory of a killed server of a secondary datacenter
-//! - `takeover/` (0.6.0; 0.7.0 writes the same form): records of `agent takeover`, which a unit test of its steps reads
+//! - `takeover/` (0.6.0; later releases write the same form): records of `agent takeover`, which a unit test of its steps reads
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use tests::{Agent, Cluster, eventually, released_agent};
+use tests::{Agent, Cluster, eventually, released_agent, run_command};
 
 use super::registrations::{self, CLIENT_ACLS, ROOT};
 
@@ -32,6 +34,10 @@ const SECONDARY: [&str; 3] = [
     "-datacenter=dc2",
     r#"-hcl=primary_datacenter = "dc1""#,
 ];
+
+/// The files of the encrypted snapshot and of its private key.
+const ENCRYPTED: &str = "state.snap.age";
+const PRIVATE_KEY: &str = "snapshot.key";
 
 /// The history of the servers, which a restore does not replace.
 const HISTORY: &str = "/v1/internal/ui/cluster#/History";
@@ -361,31 +367,51 @@ fn clients_of_every_release_keep_their_checks_results_and_tokens() {
 #[test]
 fn snapshots_of_every_release_are_restored_with_all_data() {
     for release in releases() {
-        println!("{}", release.display());
-        let mut cluster = cluster_for(&release);
-        cluster["A"].start(&["-server", "-bootstrap"]);
-        wait_until_set_up(&cluster["A"]);
-        let own = cluster["A"]
-            .info("consul", "cluster_id")
-            .expect("an answer");
-        let file = release.join("state.snap").display().to_string();
-        cluster["A"].cli(&["snapshot", "restore", &file]).success();
-        // A snapshot contains rows, but not the id of the cluster that wrote it.
-        let expected = Contents {
-            cluster: own,
-            ..expected(&release)
-        };
-        assert_eq!(contents(&cluster["A"]), expected);
-
-        let mut answers = recorded_answers(&release);
-        answers.remove(HISTORY);
-        answers.remove(RESTORED_FROM);
-        answers.remove(QUOTA);
-        // A saved snapshot does not contain the KV and config entry history.
-        answers.retain(|request, _| !request.starts_with("/v1/history/"));
-        answers.values_mut().for_each(remove_indexes);
-        assert_answers(&cluster["A"], &answers);
+        assert_restores(&release, "state.snap", &[]);
     }
+}
+
+#[test]
+fn encrypted_snapshots_of_every_release_are_restored_with_all_data() {
+    let mut releases = releases();
+    releases.retain(|release| release.join(ENCRYPTED).exists());
+    assert!(!releases.is_empty());
+    for release in releases {
+        let key = format!("-private-key={}", release.join(PRIVATE_KEY).display());
+        assert_restores(&release, ENCRYPTED, &[&key]);
+    }
+}
+
+/// Restores a snapshot of a release into a new cluster, and compares the data.
+fn assert_restores(release: &Path, file: &str, flags: &[&str]) {
+    let file = release.join(file).display().to_string();
+    println!("{file}");
+    let mut cluster = cluster_for(release);
+    cluster["A"].start(&["-server", "-bootstrap"]);
+    wait_until_set_up(&cluster["A"]);
+    let own = cluster["A"]
+        .info("consul", "cluster_id")
+        .expect("an answer");
+
+    let mut restore = vec!["snapshot", "restore"];
+    restore.extend_from_slice(flags);
+    restore.push(&file);
+    cluster["A"].cli(&restore).success();
+    // A snapshot contains rows, but not the id of the cluster that wrote it.
+    let expected = Contents {
+        cluster: own,
+        ..expected(release)
+    };
+    assert_eq!(contents(&cluster["A"]), expected);
+
+    let mut answers = recorded_answers(release);
+    answers.remove(HISTORY);
+    answers.remove(RESTORED_FROM);
+    answers.remove(QUOTA);
+    // A saved snapshot does not contain the KV and config entry history.
+    answers.retain(|request, _| !request.starts_with("/v1/history/"));
+    answers.values_mut().for_each(remove_indexes);
+    assert_answers(&cluster["A"], &answers);
 }
 
 /// Waits until the leader has created its token and its CA.
@@ -530,6 +556,51 @@ fn write_epochs(cluster: &mut Cluster, program: &Path) {
     wait_until_set_up(&cluster["A"]);
 }
 
+/// Leaves receipts with a token, with the results of a transaction, and with a failure. The next write of the same process would
+/// replace a receipt, so A restarts after each. That also adds restarts to the history of the servers.
+fn write_receipts(cluster: &mut Cluster) {
+    let [set, get, fail] = [
+        json!({"KV": {"Verb": "set", "Key": "receipt", "Value": "eA=="}}),
+        json!({"KV": {"Verb": "get", "Key": "receipt"}}),
+        json!({"KV": {"Verb": "check-not-exists", "Key": "receipt"}}),
+    ];
+    for (path, body, status) in [
+        ("/v1/acl/token", json!({"Name": "receipt"}), 200),
+        ("/v1/txn", json!([set, get]), 200),
+        ("/v1/txn", json!([set, fail]), 409),
+    ] {
+        cluster["A"].wait_for_token(ROOT);
+        let reply = cluster["A"].http().put(path, body.to_string());
+        let reply = reply.expect("an answer");
+        assert_eq!(reply.status, status, "{path}: {}", reply.text());
+
+        cluster["A"].kill();
+        cluster["A"].start(&["-server"]);
+        wait_until_set_up(&cluster["A"]);
+    }
+}
+
+/// One of the Raft indexes of `info`.
+fn raft_index(agent: &Agent, name: &str) -> u64 {
+    let index = agent.info("raft", name).expect("an answer");
+    index.parse().expect("a number")
+}
+
+/// Generates a key and saves an encrypted snapshot. The command encrypts, so it must be that of the release.
+fn write_encrypted_snapshot(server: &Agent, program: &Path, release: &Path) {
+    let mut keygen = Command::new(program);
+    keygen.args(["snapshot", "keygen"]);
+    keygen.arg(release.join(PRIVATE_KEY));
+    let recipient = run_command(&mut keygen).expect("a public key");
+
+    let mut save = Command::new(program);
+    save.args(["snapshot", "save"]);
+    save.arg(format!("-http-addr={}", server.http().address));
+    save.arg(format!("-recipient={}", recipient.trim()));
+    save.arg(release.join(ENCRYPTED));
+    run_command(&mut save).expect("a snapshot");
+}
+
 /// Kills B once it has stored the cluster of this server.
 fn kill_client_of(cluster: &mut Cluster, server: &str) {
     let id = cluster[server]
@@ -547,8 +618,14 @@ fn kill_client_of(cluster: &mut Cluster, server: &str) {
 fn write_client(cluster: &mut Cluster, release: &Path) {
     let server = cluster.address("A");
     cluster["B"].start(&["-retry-join", &server, CLIENT_ACLS]);
+    eventually("the catalog has the client's gossip check", || {
+        let checks = cluster["A"].get("/v1/health/node/B").text();
+        checks.contains("serfHealth").then_some(()).ok_or(checks)
+    });
     registrations::set_agent_token(&cluster["B"]);
     registrations::register_all(&cluster["B"]);
+    registrations::wait_until_synced(&cluster["B"]);
+    registrations::wait_for_notes(&cluster["B"]);
     let registered = registrations::registered(&cluster["B"]);
     fs::write(release.join("client.json"), format!("{registered:#}\n")).expect("a writable folder");
     kill_client_of(cluster, "A");
@@ -571,6 +648,7 @@ fn make_the_data_dir_of_a_release() {
     cluster["A"].start(&["-server", "-bootstrap"]);
     wait_until_set_up(&cluster["A"]);
     write_epochs(&mut cluster, &binary);
+    write_receipts(&mut cluster);
 
     let agent = &cluster["A"];
     agent.wait_for_token(ROOT);
@@ -584,11 +662,11 @@ fn make_the_data_dir_of_a_release() {
     for number in 0..150 {
         agent.put(&format!("/v1/kv/k/{number}"), &format!("value {number}"));
     }
-    eventually("a snapshot is taken", || {
-        match agent.info("raft", "last_snapshot_index")?.as_str() {
-            "0" => Err("none".to_owned()),
-            _ => Ok(()),
-        }
+    let written = raft_index(agent, "last_log_index");
+    let snapshot = eventually("a Raft snapshot has all rows so far", || {
+        agent.put("/v1/kv/k/1", "value 1");
+        let snapshot = raft_index(agent, "last_snapshot_index");
+        (snapshot >= written).then_some(snapshot).ok_or(snapshot)
     });
 
     write_rows(agent, "in-log", 256);
@@ -614,6 +692,9 @@ fn make_the_data_dir_of_a_release() {
 
     let file = folder.join("state.snap").display().to_string();
     agent.cli(&["snapshot", "save", &file]).success();
+    write_encrypted_snapshot(agent, &binary, &folder);
+    let newest = raft_index(agent, "last_snapshot_index");
+    assert_eq!(newest, snapshot, "the later rows must be only in the log");
     cluster["A"].kill();
     copy(&cluster["A"].data, &folder.join("data"));
 

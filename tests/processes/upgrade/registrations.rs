@@ -2,6 +2,7 @@
 //! release.
 
 use std::collections::BTreeMap;
+use std::fs;
 
 use serde_json::{Value, json};
 use tests::{Agent, eventually};
@@ -123,6 +124,18 @@ pub(super) fn wait_until_synced(client: &Agent) {
             .then_some(())
             .ok_or(format!("{listed:?} instead of {own:?}"))
     });
+}
+
+/// Waits until the client has stored what it learns from the catalog: which services were accepted, and the index of its gossip
+/// check.
+pub(super) fn wait_for_notes(client: &Agent) {
+    for directory in ["services/.accepted", "checks/.gossip"] {
+        eventually(&format!("the client has a file in {directory}"), || {
+            let files = fs::read_dir(client.data.join(directory));
+            let has_file = files.is_ok_and(|mut files| files.next().is_some());
+            has_file.then_some(()).ok_or("none")
+        });
+    }
 }
 
 /// One field of each row of a list or map, by the row's ID. The leader's own check is left out.
