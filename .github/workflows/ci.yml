@@ -15,7 +15,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
       - run: make demo
       - run: make test
 
@@ -24,14 +24,26 @@ jobs:
     runs-on: macos-15
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
       - run: cargo run --locked -p operator-kubectl -- --help
+
+  # Apart from the tests, which must still run when an advisory appears.
+  dependencies:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v7
+      - uses: actions/setup-go@v7
+        with:
+          go-version: "1.27"
+          cache: false
+      - run: make --keep-going licences advisories workflows
 
   test:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
           # The release before this one is built from its commit.
           fetch-depth: 0
@@ -46,12 +58,11 @@ jobs:
         with:
           node-version: 26
       # rustup is on the runner, and installs what rust-toolchain.toml names.
-      - uses: actions/cache@v5
+      - uses: actions/cache@v6
         with:
           path: |
             ~/.cache/consulcluster
             ~/.cargo/registry
-            target
-          key: ci-${{ runner.os }}-${{ hashFiles('Cargo.lock', 'rust-toolchain.toml') }}
+          key: ci-${{ runner.os }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', 'rust-toolchain.toml') }}
       # Some tests need network namespaces and small file systems of their own, hence root.
-      - run: sudo --preserve-env=HOME,PATH env "PATH=$PATH" .ci/run verify advisories test-local test-containers
+      - run: sudo --preserve-env=HOME,PATH env "PATH=$PATH" .ci/run lint docs test-local test-containers

@@ -14,27 +14,26 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
           # The release before this one is built from its commit.
           fetch-depth: 0
       - uses: actions/setup-go@v7
         with:
           go-version: "1.27"
-          cache-dependency-path: tests/kube/bare/go.sum
+          cache: false
       - uses: actions/setup-python@v7
         with:
           python-version-file: .python-version
       # rustup is on the runner, and installs what rust-toolchain.toml names.
-      - uses: actions/cache@v5
+      - uses: actions/cache@v6
         with:
           path: |
             ~/.cache/consulcluster
             ~/.cargo/registry
-            target
-          key: kube-${{ runner.os }}-${{ hashFiles('Cargo.lock', 'rust-toolchain.toml') }}
+          key: kube-${{ runner.os }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', 'rust-toolchain.toml', 'tests/kube/versions.sh') }}
       - run: sudo apt-get update && sudo apt-get install --yes lua5.1
-      - run: make test-kube
+      - run: .ci/run test-kube
         env:
           PROVIDER: kind
 
@@ -43,7 +42,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
       - name: Run the README's first block for Kubernetes
         run: |
           awk '/^```sh kubernetes$/ { found = 1; next } found && /^```/ { exit } found' README.md >"$RUNNER_TEMP/readme.sh"

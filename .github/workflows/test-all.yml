@@ -10,9 +10,13 @@ permissions:
 jobs:
   test-all:
     runs-on: ubuntu-24.04
-    timeout-minutes: 300
+    timeout-minutes: 120
+    strategy:
+      fail-fast: false
+      matrix:
+        parts: [lint docs test simulations, processes, clients, programs, kube-1, kube-2, kube-3, kube-4]
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
           # The release before this one is built from its commit.
           fetch-depth: 0
@@ -43,4 +47,14 @@ jobs:
         with:
           init-shell: none
       # Some tests need network namespaces and small file systems of their own, hence root.
-      - run: sudo --preserve-env=HOME,PATH env "PATH=$PATH" .ci/run test-all test-containers
+      - run: sudo --preserve-env=HOME,PATH env "PATH=$PATH" .ci/run test-all "PARTS=${{ matrix.parts }}"
+
+  containers:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v7
+      - uses: actions/setup-python@v7
+        with:
+          python-version-file: .python-version
+      - run: make test-containers
