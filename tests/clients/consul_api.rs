@@ -20,7 +20,7 @@ pub(crate) fn program(folder: &Path) -> PathBuf {
     let program = folder.join("go-client");
     let mut build = Command::new("go");
     build.args(["build", "-mod=readonly", "-cover"]);
-    // Use the same flags as tests/kube/testbed, so that both share one build of the standard library.
+    // Use the same flags as tests/kube/install-tools, so that both share one build of the standard library.
     build.args(["-trimpath", "-gcflags=all=-l -dwarf=false"]);
     build.arg(format!("-coverpkg={MODULE},clients")).arg("-o");
     run(build.arg(&program).arg(".").current_dir(source("go")));

@@ -1,4 +1,4 @@
-//! `--wait` of Helm 4, which fails as soon as a resource is `Stalled`. `HELM` names its binary, because the testbed has Helm 3.
+//! `--wait` of Helm 4, which fails as soon as a resource is `Stalled`.
 
 use std::path::Path;
 use std::process::Command;
@@ -12,10 +12,6 @@ use crate::rollout::wait_reported;
 
 /// How long the node is still missing after the operator has reported that.
 const NODE_DELAY: Duration = Duration::from_secs(15);
-
-fn helm() -> Command {
-    Command::new(std::env::var("HELM").expect("HELM is the path of Helm 4.2 or later"))
-}
 
 /// Writes a chart with one cluster that needs a node of this pool.
 fn write_chart(directory: &Path, pool: &NodePool) {
@@ -31,8 +27,12 @@ fn write_chart(directory: &Path, pool: &NodePool) {
 #[test]
 #[ignore = "make test-all"]
 fn helm_4_wait_succeeds_when_a_node_for_the_servers_appears_late() {
-    let version = run_command(helm().args(["version", "--short"])).expect("a version");
-    assert!(version.starts_with("v4."), "HELM is {version}");
+    let version = run_command(Command::new("helm").args(["version", "--short"]));
+    let version = version.expect("a version");
+    assert!(
+        version.starts_with("v4."),
+        "the test bed has Helm {version}"
+    );
 
     let env = TestEnv::new("helm-wait");
     let chart = tempfile::tempdir().expect("a directory");
@@ -40,7 +40,7 @@ fn helm_4_wait_succeeds_when_a_node_for_the_servers_appears_late() {
 
     for (verb, pool) in ["install", "upgrade"].into_iter().zip(&pools) {
         write_chart(chart.path(), pool);
-        let mut command = helm();
+        let mut command = Command::new("helm");
         command.args([verb, "c"]).arg(chart.path());
         command.args(["--namespace", &env.namespace, "--wait", "--timeout=9m"]);
 

@@ -2,23 +2,12 @@
 # network namespace for each node, which has no route to the outside. They share one control group, so that `down` ends
 # exactly these processes. Their mounts disappear with them.
 
-conda_packages=(kubernetes-{server,node,client}=1.34.3 kubernetes-helm=3.19.0 etcd=3.4.16 coredns=1.8.4)
 pause=localhost/pause:1
 
 run_dir=/run/$name
 group=/sys/fs/cgroup/pids/$name
 network=10.123.0   # network of the nodes; node N has .N
 domain=cluster.local
-
-build_programs() {
-    local program
-    micromamba create --yes --quiet --prefix "$bin/conda" --override-channels --channel conda-forge "${conda_packages[@]}" ||
-        die "micromamba cannot install these packages of conda-forge: ${conda_packages[*]}"
-    for program in coredns etcd helm kube-{apiserver,controller-manager,proxy,scheduler} kubectl kubelet; do
-        ln -sf "conda/bin/$program" "$bin/"
-    done
-    cc -static -Os -s -o "$bin/pause" pause/pause.c
-}
 
 # --- up ---------------------------------------------------------------------------------------------------------
 

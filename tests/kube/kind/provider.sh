@@ -1,8 +1,5 @@
 # Provider: Kubernetes in Docker containers, with kind.
 
-kind=v0.30.0
-helm=v3.19.0
-
 # Tests that need the provider `bare`, each with the reason. They fail here, so `run` skips them.
 unsupported=(
     "a_machine_joins_through_host_ports: it adds a machine to the network of the nodes"
@@ -10,16 +7,6 @@ unsupported=(
     "a_load_balancer_carries_hundreds_of_connections_from_one_address: it adds a machine to the network of the nodes"
     "coredns_with_the_documented_configuration_resolves_services: it runs CoreDNS on a node"
 )
-
-build_programs() {
-    GOBIN=$bin go install "${go_flags[@]}" "sigs.k8s.io/kind@$kind"
-    # Helm needs the Kubernetes version that it was built for.
-    local flags='' package
-    for package in helm.sh/helm/v3/pkg/{chartutil,lint/rules}; do
-        flags+=" -X $package.k8sVersionMajor=1 -X $package.k8sVersionMinor=34"
-    done
-    GOBIN=$bin go install "${go_flags[@]}" -ldflags "$flags" "helm.sh/helm/v3/cmd/helm@$helm"
-}
 
 up() {
     local nodes=$1 node
@@ -31,9 +18,10 @@ up() {
         done
         # How soon a changed Secret reaches a running pod. The default is a minute, and some tests wait for several changes.
         printf 'kubeadmConfigPatches:\n- |\n  kind: KubeletConfiguration\n  syncFrequency: 3s\n'
+        printf '  failCgroupV1: false\n'
     } >"$state/kind.yaml"
     "$bin/kind" create cluster --name "$name" --config "$state/kind.yaml" --kubeconfig "$state/kubeconfig" --wait 5m \
-        ${NODE_IMAGE:+--image "$NODE_IMAGE"} >&2
+        --image "${NODE_IMAGE:-kindest/node:v$kubernetes}" >&2
     docker cp --follow-link "$name-control-plane:/usr/bin/kubectl" "$bin/kubectl" >&2
     ((nodes == 1)) || use_all_nodes >&2
     echo "$state/kubeconfig"
