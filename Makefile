@@ -9,13 +9,6 @@ FRESH_ACCOUNTS ?= root user
 DEMO_DIR ?= target/demo
 # The demo's ConsulCluster, which the user may edit while it runs.
 DEMO_FILE = $(DEMO_DIR:/=).yaml
-# From the list that kustomize reads, so that `make fix` also writes those of new resources.
-CRDS := $(addprefix crds/,$(shell sed -n 's/^  - //p' crds/kustomization.yaml))
-# The chart's copy of $$crd in a recipe. Helm would warn about a symbolic link.
-CHART_CRD = charts/consulcluster-operator/files/$$(basename $$crd .consulcluster.dev.yaml).yaml
-CRD_REFERENCE := docs/reference/crd-reference.md
-KEY_REFERENCE := docs/reference/configuration-keys.md
-MANIFEST := deploy/install.yaml
 # The machines for which a release has programs, as Debian calls them.
 ARCHITECTURES ?= amd64 arm64
 export PATH := $(CURDIR)/target/tools/bin:$(HOME)/.cargo/bin:$(PATH):/usr/sbin:/sbin
@@ -36,8 +29,15 @@ RELEASE := $(CARGO) build --release --locked
 PROFILED = RUSTFLAGS="$$RUSTFLAGS $$(cat target/profile/rustflags 2>/dev/null)" $(RELEASE)
 RELEASE_PROGRAMS := -p agent -p operator --bin agent --bin operator
 
-# All targets share one build. Incremental compilation and line tables would delay the first cluster and the first test.
-export CARGO_INCREMENTAL ?= 0
+# $(call for,GOALS,TEXT): the text if make was called for one of these goals.
+for = $(if $(filter $(1),$(MAKECMDGOALS)),$(2))
+
+# All targets share one unoptimised build. From the first `lint` on, clippy compiles our crates for it, so that they need no
+# second pass. Until then it would only delay the first cluster.
+LINTED := $(if $(call for,lint verify test-all,1)$(wildcard target/linted),RUSTC_WORKSPACE_WRAPPER=clippy-driver)
+BUILD := $(LINTED) $(CARGO) build
+# Incremental compilation and line tables would delay the first cluster and the first test.
+export CARGO_PROFILE_DEV_INCREMENTAL ?= false
 export CARGO_PROFILE_DEV_DEBUG ?= false
 # Huge pages for the compiler's allocator, jemalloc: page faults are expensive, most of all in virtual machines.
 export MALLOC_CONF ?= thp:always,metadata_thp:always
@@ -51,8 +51,8 @@ unexport $(filter-out CONSUL_BASE CONSUL_NOTE,$(filter CONSUL_%,$(.VARIABLES)))
 # The steps share the target directory and the cores.
 .NOTPARALLEL:
 .DEFAULT_GOAL := demo
-.PHONY: help screenshots demo prepare docs test test-all test-local test-kube lint bench compare verify fix soak old-bugs advisories try-advisories workflows \
-    sbom images push-images release compare-migration profile test-containers kind test-e2e test-web test-fresh later-tiers
+.PHONY: help screenshots demo checks docs test test-crate test-all test-local test-kube lint bench compare verify fix soak old-bugs advisories \
+    try-advisories cargo-deny licences workflows sbom images push-images release compare-migration profile test-containers kind test-e2e test-web test-fresh
 
 ## Lists the targets
 help:
@@ -64,7 +64,7 @@ help:
 ## DEMO_WAIT=1: runs until Ctrl-C also if the output is no terminal
 demo:
 	@tests/scripts/setup build
-	$(CARGO) build $(PROGRAMS)
+	$(BUILD) $(PROGRAMS)
 	@[ -e $(DEMO_FILE) ] || install -D -m 600 operator/local/demo.yaml $(DEMO_FILE)
 	@if [ -t 1 ] || [ -n "$(DEMO_WAIT)" ]; then \
 	    exec target/debug/operator local up $(DEMO_FILE) --dir $(DEMO_DIR); \
@@ -80,59 +80,53 @@ kind:
 	@deploy/kind check
 ifeq ($(shell uname -s),Linux)
 	@tests/scripts/setup build
-	$(CARGO) build $(PROGRAMS)
+	$(BUILD) $(PROGRAMS)
 endif
 	deploy/kind
 
-needs = $(if $(filter $(1),$(MAKECMDGOALS)),$(2))
-E2E_PARTS := $(call needs,test-e2e test-local test-all,local) $(call needs,test-e2e test-kube test-all,kube)
+# The parts of the checks that each goal selects, in the order in which they run. Without a part, `checks` runs all.
+NIGHTLY ?= $(call for,test-all,1)
+PARTS ?= $(if $(call for,test-all,all),,$(call for,lint verify,lint) $(call for,docs verify,docs) $(call for,test test-local test-e2e,test) \
+    $(call for,test-local test-e2e,simulations processes clients) $(call for,test-kube test-e2e,kube))
 
-# Installs what all goals need before anything is compiled.
-prepare:
-	@tests/scripts/setup $(sort build $(E2E_PARTS) $(if $(strip $(E2E_PARTS)),release) $(call needs,lint verify test-all,lint) \
-	    $(call needs,bench,local) $(call needs,test-web,browser) $(call needs,test-fresh,fresh) $(call needs,test-all,programs))
+# One run has the parts of all goals, so that they share a build and a table of times.
+checks:
+	@$(LINTED) CARGO="$(CARGO)" NIGHTLY="$(NIGHTLY)" tests/scripts/checks $(PARTS)
 
-NIGHTLY ?= $(call needs,test-all,1)
-ifneq ($(NIGHTLY),)
-export NIGHTLY
-export PROPTEST_RNG_SEED ?= $(shell date +%Y%m%d)
-export SEEDS := 5
-export KILLS := 200
-endif
-# Alone, `make test` tries few random cases.
-FEW_CASES := $(if $(filter local,$(E2E_PARTS)),,PROPTEST_CASES=16 FUZZ=200 KILLS=5)
-
-# Examples in documentation are no tests here, and looking for them takes a minute: hence --tests.
 ## `cargo test`: unit tests, a few simulations, and the main paths on real processes; needs only Rust and a C compiler
-test: prepare
-	$(CARGO) build $(PROGRAMS)
-	BASIC_TESTS_ONLY=1 $(FEW_CASES) $(CARGO) test --workspace --locked --no-fail-fast --tests
+test: checks
 
-# One run has the parts of all goals, so that they overlap.
-later-tiers: prepare
-	@$(MAKE) --no-print-directory --file=tests/tiers.mk --jobs=2 --keep-going CARGO="$(CARGO)" PARTS="$(E2E_PARTS)"
+# tests-processes has no library, so it is not compiled. It selects the features of the whole workspace.
+## The unit tests of one crate, such as CRATE=agent-state, compiled incrementally; TESTS=lock: only tests with this in their name
+test-crate:
+	$(if $(CRATE),,$(error Name the crate, as in `make test-crate CRATE=agent-state`))
+	$(LINTED) $(CARGO) test --locked --config profile.dev.package.$(CRATE).incremental=true -p $(CRATE) -p tests-processes --lib -- $(TESTS)
 
 ## All tests of CI; installs what they need: Kubernetes, a browser, Envoy, third-party clients, the last release
-test-e2e: test later-tiers
+test-e2e: checks
 
-## `lint`, `docs` and `test-e2e`, with the variants: slow tests, more seeds, third-party programs, three nodes
-test-all: lint docs test-e2e
+## `lint`, `docs` and `test-e2e`, with the variants: slow tests, more seeds, third-party programs, three nodes of the newest Kubernetes
+## PARTS="processes kube-1": only these parts; it prints which parts have passed on this commit
+test-all: checks
 
 ## `test-e2e` without Kubernetes
-test-local: test later-tiers
+test-local: checks
 
 ## The tests on Kubernetes: on kind or, without Docker, on tests/kube/bare
-## KUBE_TESTS=admission: only tests with this in their name; KUBE_NODES=3: more nodes; NIGHTLY=1: with the variants
-test-kube: later-tiers
+## KUBE_TESTS=admission: only tests with this in their name; KUBE_NODES=3: more nodes; KUBERNETES=1.37.4: this version
+## NIGHTLY=1: with the variants
+test-kube: checks
 
 ## The tests of the web interface, in a browser
-test-web: prepare
-	$(CARGO) build $(PROGRAMS)
-	$(CARGO) test --workspace --locked --test web
+test-web:
+	@tests/scripts/setup build browser
+	$(BUILD) $(PROGRAMS)
+	$(LINTED) $(CARGO) test --workspace --locked --test web
 
 ## Tries `demo` and `test` on minimal Debian systems, as root and as an ordinary user; needs root
 ## FRESH_SUITES=trixie FRESH_ACCOUNTS=user: one of the four runs
-test-fresh: prepare
+test-fresh:
+	@tests/scripts/setup build fresh
 	for suite in $(FRESH_SUITES); do for account in $(FRESH_ACCOUNTS); do tests/scripts/fresh-system $$suite $$account || exit; done; done
 
 ## Records a profile for 15 minutes, with which `images` builds faster binaries for this kind of machine
@@ -144,7 +138,8 @@ profile:
 ## CONSUL=PATH: also beside that Consul binary; CONSUL_NOTE=TEXT: how it was built
 ## BENCH=cluster, disk, failover, kv, watchers, dns or catalog: prints one part of the summary
 ## BENCH=width, health, watches, large, production, mesh, hollow, kube or instructions: writes a table of its own
-bench: prepare
+bench:
+	@tests/scripts/setup build local
 	$(RELEASE) $(RELEASE_PROGRAMS) $(if $(filter instructions,$(BENCH)),--features rustix/use-libc-auxv)
 	$(RELEASE) --config tests/bench/unused.toml -p tests $(TOOLS) --bin bench
 	@if [ "$(BENCH)" != kube ]; then CONSUL="$(CONSUL)" target/release/bench; exit; fi; \
@@ -154,19 +149,19 @@ bench: prepare
 
 ## Takes the screenshots of the manual again, with Chromium
 screenshots:
-	$(CARGO) build $(PROGRAMS)
+	$(BUILD) $(PROGRAMS)
 	cd agent/api/ui && npm ci --silent
 	cd agent/api/ui && SERVERS=http://127.0.0.1:8500 node --test screenshots.js
 
 ## Sends the same requests to the agent and to CONSUL=PATH, and prints the differences
 ## GROUP="kv acl": only these files of tests/compare/requests; GROUP=random or random-agent, SEED=N: one seed again
 compare:
-	$(CARGO) build $(PROGRAMS) $(TOOLS) --bin compare
+	$(BUILD) $(PROGRAMS) $(TOOLS) --bin compare
 	CONSUL="$(CONSUL)" target/debug/compare $(GROUP)
 
 ## Copies a cluster of CONSUL=PATH with `agent migrate`, and prints the times
 compare-migration:
-	$(CARGO) build $(PROGRAMS)
+	$(BUILD) $(PROGRAMS)
 	CONSUL="$(CONSUL)" tests/scripts/migrate-from-consul
 
 # With openraft's check of its own state, which the profile turns off for the other tests.
@@ -191,48 +186,29 @@ endif
 old-bugs:
 	CARGO=$(CARGO) tests/simulation/bugs/run
 
-# Needs no tool that would have to be compiled first.
 ## Checks format, lints, scripts and generated files
-lint: prepare
-	$(CARGO) fmt --all --check
-	tests/scripts/lint-scripts
-	tests/scripts/lint-plugin
-	tests/simulation/bugs/run check
-	$(CARGO) clippy --workspace $(TOOLS) --all-targets --locked -- -D warnings
-	@# --all-targets leaves out the targets with `test = false`.
-	$(CARGO) clippy --workspace $(TOOLS) --test '*' --locked -- -D warnings
-	@# Together with the tests that follow, no core idles while one large crate is compiled.
-	$(CARGO) build $(PROGRAMS) $(call needs,test test-e2e test-local test-all,--tests)
-	@for crd in $(CRDS); do \
-	    target/debug/operator crd $$(basename $$crd .yaml) | diff -u $$crd - || exit 1; \
-	    diff -u $(CHART_CRD) $$crd || exit 1; \
-	done
-	@target/debug/operator crd --reference | diff -u $(CRD_REFERENCE) -
-	@target/debug/agent validate -keys | diff -u $(KEY_REFERENCE) -
-	@REGISTRY= deploy/install-manifest | diff -u $(MANIFEST) -
-	@deploy/release/version >/dev/null
+lint: checks
 
 ## Builds the API documentation, and fails on warnings
-docs: prepare
-	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace $(TOOLS) --no-deps --locked
+docs: checks
 
 ## `lint` and `docs`, and checks dependencies and workflows; changes no file
-verify: lint docs
-	@command -v cargo-deny >/dev/null || $(CARGO) install --locked cargo-deny
-	$(CARGO) fetch --locked
-	cargo-deny --offline check licenses bans sources
-	@$(MAKE) --no-print-directory workflows try-advisories
+verify: checks licences workflows try-advisories
 
 ## Corrects what `lint` finds, where that is possible
 fix:
 	$(CARGO) fmt --all
 	$(CARGO) clippy --workspace $(TOOLS) --all-targets --locked --fix --allow-dirty --allow-staged
 	$(CARGO) clippy --workspace $(TOOLS) --test '*' --locked --fix --allow-dirty --allow-staged
-	$(CARGO) build $(PROGRAMS)
-	for crd in $(CRDS); do target/debug/operator crd $$(basename $$crd .yaml) > $$crd && cp $$crd $(CHART_CRD) || exit 1; done
-	target/debug/operator crd --reference > $(CRD_REFERENCE)
-	target/debug/agent validate -keys > $(KEY_REFERENCE)
-	REGISTRY= deploy/install-manifest > $(MANIFEST)
+	$(BUILD) $(PROGRAMS)
+	tests/scripts/generated write
+
+cargo-deny:
+	@command -v cargo-deny >/dev/null || $(CARGO) install --locked cargo-deny
+	$(CARGO) fetch --locked
+
+licences: cargo-deny
+	cargo-deny --offline check licenses bans sources
 
 # Go compiles the checker once.
 workflows:
@@ -244,7 +220,7 @@ workflows:
 
 # Advisories where the database can be fetched. Where the network is missing, so is the database: that is said, and is no
 # failure, or nobody could work there.
-try-advisories:
+try-advisories: cargo-deny
 	@if why=$$(timeout $(ADVISORIES_WITHIN) cargo-deny fetch db 2>&1); then \
 	    $(ADVISORIES); \
 	else \
@@ -253,7 +229,7 @@ try-advisories:
 	fi
 
 ## Checks dependencies against the advisory database, and fails if that cannot be fetched
-advisories:
+advisories: cargo-deny
 	cargo-deny fetch db
 	$(ADVISORIES)
 
@@ -283,7 +259,7 @@ push-images:
 # CONSUL_BASE replaces the base image, such as with one from debootstrap.
 ## Tests the consul image with Docker: Testcontainers, public Compose files, the Compose sample
 test-containers:
-	$(CARGO) build $(PROGRAMS)
+	$(BUILD) $(PROGRAMS)
 	deploy/image-context target/debug/agent target/image/agent-test
 	docker build --tag localhost/agent:test --file deploy/agent.Dockerfile target/image/agent-test
 	DOCKER_BUILDKIT=1 docker build --tag localhost/consul:test --target consul --build-arg AGENT_IMAGE=localhost/agent:test \

@@ -16,6 +16,8 @@ struct Crate {
     directory: String,
     /// The directories of the workspace's crates that it uses outside of its tests.
     uses: Vec<String>,
+    /// Whether `cargo test` compiles its library with the unit tests.
+    runs_tests: bool,
 }
 
 fn page() -> String {
@@ -50,7 +52,10 @@ fn crates() -> Vec<Crate> {
         .map(|package| {
             let manifest = relative(&package["manifest_path"]).expect("a member");
             let dependencies = package["dependencies"].as_array().expect("a list").iter();
+            let mut targets = package["targets"].as_array().expect("a list").iter();
             Crate {
+                runs_tests: targets
+                    .any(|target| target["kind"][0] == "lib" && target["test"] == true),
                 directory: manifest.trim_end_matches("Cargo.toml/").to_owned(),
                 uses: dependencies
                     .filter(|dependency| dependency["kind"] != "dev")
@@ -58,7 +63,7 @@ fn crates() -> Vec<Crate> {
                     .collect(),
             }
         })
-        .filter(|package| package.directory != "tests/")
+        .filter(|package| !package.directory.starts_with("tests/"))
         .collect()
 }
 
@@ -83,7 +88,10 @@ fn a_group_uses_only_the_groups_below_it() {
     let groups = groups(&page);
     let crates = crates();
     assert!(crates.iter().any(|package| !package.uses.is_empty()));
-    for Crate { directory, uses } in &crates {
+    for Crate {
+        directory, uses, ..
+    } in &crates
+    {
         for used in uses {
             assert!(
                 may_use(&groups, directory, used),
@@ -123,5 +131,21 @@ fn every_crate_says_what_it_may_use_and_is_in_the_manual() {
             let is_listed = name.is_empty() || page.contains(&format!("| `{name}` |"));
             assert!(is_listed, "architecture.md has no row for `{name}`");
         }
+    }
+}
+
+#[test]
+fn a_crate_whose_unit_tests_are_turned_off_has_none() {
+    for Crate { directory, .. } in crates().iter().filter(|package| !package.runs_tests) {
+        let search = Command::new("grep")
+            .args(["-rlE", r"#\[(cfg\(test\)|(tokio::)?test\b)"])
+            .arg(Path::new(ROOT).join(directory).join("src"))
+            .output()
+            .expect("grep runs");
+        assert_eq!(
+            search.status.code(),
+            Some(1),
+            "remove `test = false` from {directory}Cargo.toml: {search:?}"
+        );
     }
 }

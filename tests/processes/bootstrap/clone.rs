@@ -130,7 +130,7 @@ fn directories_in_use_or_from_two_clusters_are_rejected_unchanged() {
 
 #[test]
 fn data_of_earlier_releases_can_be_cloned() {
-    let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("data-dirs");
+    let releases = tests::source_path("tests/data-dirs");
     for release in fs::read_dir(releases).expect("a directory").flatten() {
         let mut cluster = Cluster::new();
         copy(&release.path().join("data"), &cluster["B"].data);

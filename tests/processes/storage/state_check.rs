@@ -47,7 +47,7 @@ pub(crate) fn tamper(data: &Path) {
 #[test]
 fn servers_agree_after_log_replay_snapshot_and_restore_also_under_load() {
     let mut cluster = Cluster::new();
-    let release = Path::new(env!("CARGO_MANIFEST_DIR")).join("data-dirs/0.1.0");
+    let release = tests::source_path("tests/data-dirs/0.1.0");
     let mut copy = std::process::Command::new("cp");
     copy.arg("-R")
         .arg(release.join("data"))

@@ -110,7 +110,7 @@ struct Contents {
 
 /// The directory with the data of all releases.
 fn data_dirs() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("data-dirs")
+    tests::source_path("tests/data-dirs")
 }
 
 fn releases() -> Vec<PathBuf> {

@@ -8,7 +8,7 @@ use std::process::Command;
 
 use tests::binary;
 
-const DEPLOY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy");
+const DEPLOY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../deploy");
 
 /// Collects every file under `folder`, as its path relative to `below`.
 fn files(folder: &Path, below: &Path, found: &mut BTreeSet<String>) {

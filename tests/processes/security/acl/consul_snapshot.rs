@@ -7,7 +7,7 @@ use super::{AclServer, MANAGEMENT_TOKEN};
 
 const FILE: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
-    "/consul-snapshots/with-acls.snap"
+    "/../consul-snapshots/with-acls.snap"
 );
 
 /// The management token in the snapshot.
