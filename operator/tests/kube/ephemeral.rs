@@ -1,5 +1,6 @@
 //! An ephemeral server has the only copy of the data in its pod, so the operator never replaces that pod.
 
+use k8s_openapi::jiff::SignedDuration;
 use serde_json::{Value, json};
 
 use crate::fake_kube::{FakeKube, Resizing, World};
@@ -104,7 +105,7 @@ async fn certificates_are_renewed_while_a_change_is_refused() {
     let before = cluster_secret(&platform)["server.crt"].clone();
     assert!(!before.is_null());
 
-    platform.world().skip(9 * 24 * 3600);
+    platform.world().now += SignedDuration::from_hours(9 * 24);
     assert_pod_is_kept(&platform).await;
     assert_ne!(cluster_secret(&platform)["server.crt"], before);
 }
