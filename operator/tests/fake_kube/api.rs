@@ -7,7 +7,7 @@ use http::{Method, StatusCode};
 use operator::observe::Answers;
 use serde_json::{Value, json};
 
-use super::{NEXT_RELEASE, PLACE, UNSUPPORTED_RELEASE, World, controllers, services};
+use super::{NEXT_RELEASE, Object, PLACE, UNSUPPORTED_RELEASE, World, controllers, services};
 
 pub(super) type Answer = (StatusCode, String);
 
@@ -29,19 +29,17 @@ pub(super) fn ok(value: &Value) -> Answer {
     (StatusCode::OK, value.to_string())
 }
 
+fn ok_stored(object: &Object) -> Answer {
+    (StatusCode::OK, object.text().to_owned())
+}
+
 /// As in Kubernetes, list elements of built-in kinds do not contain their type.
-fn list_item(plural: &str, object: &Value) -> String {
-    let is_shown =
-        |key: &str| plural.starts_with("consul") || !matches!(key, "kind" | "apiVersion");
-    let fields = object
-        .as_object()
-        .unwrap()
-        .iter()
-        .filter(|(key, _)| is_shown(key));
-    let fields: Vec<_> = fields
-        .map(|(key, value)| format!("\"{key}\":{value}"))
-        .collect();
-    format!("{{{}}}", fields.join(","))
+fn list_item<'a>(plural: &str, object: &'a Object) -> &'a str {
+    if plural.starts_with("consul") {
+        object.text()
+    } else {
+        object.untyped_text()
+    }
 }
 
 /// JSON merge patch.
@@ -286,10 +284,10 @@ impl World {
     /// Lists the ConfigMaps of all namespaces. Those of other namespaces are stored under the plural `configmaps@NAMESPACE`.
     fn all_config_maps(&self, query: &str) -> Answer {
         let selector = parameter(query, "labelSelector").unwrap_or_default();
-        let maps = self.seen().iter().filter(|((plural, _), map)| {
+        let maps = self.seen().iter().filter(|(plural, _, map)| {
             plural.starts_with("configmaps") && selected(map, &selector)
         });
-        let items: Vec<&Value> = maps.map(|(_, map)| &**map).collect();
+        let items: Vec<&Value> = maps.map(|(_, _, map)| &***map).collect();
         ok(&json!({"metadata": {}, "items": items}))
     }
 
@@ -314,8 +312,8 @@ impl World {
     fn read(&self, rest: &[&str], query: &str) -> Answer {
         let objects = self.seen();
         if let Some(name) = rest.get(1) {
-            return match objects.get(&(rest[0].to_owned(), (*name).to_owned())) {
-                Some(object) => ok(object),
+            return match objects.get(rest[0], name) {
+                Some(object) => ok_stored(object),
                 None => refuse(StatusCode::NOT_FOUND, "NotFound"),
             };
         }
@@ -324,12 +322,13 @@ impl World {
         // An API server may return fewer items than the limit, so small tests have several pages too.
         let limit = parameter(query, "limit")
             .map_or(usize::MAX, |limit| limit.parse::<usize>().unwrap().min(10));
-        let mut found = objects.iter().filter(|((plural, name), object)| {
-            plural == rest[0] && *name > after && selected(object, &selector)
-        });
+        let mut found = objects
+            .of(rest[0])
+            .iter()
+            .filter(|(name, object)| **name > after && selected(object, &selector));
         let page: Vec<_> = found.by_ref().take(limit).collect();
         let token = match (page.last(), found.next()) {
-            (Some(((_, last), _)), Some(_)) => last.as_str(),
+            (Some((last, _)), Some(_)) => last.as_str(),
             _ => "",
         };
 
@@ -428,8 +427,7 @@ impl World {
                 || self.agents.formed == 0,
             "a StatefulSet with -bootstrap is created although a cluster was formed"
         );
-        self.objects
-            .insert((plural.to_owned(), name.to_owned()), object.into());
+        self.objects.insert(plural, name, object);
     }
 
     pub(super) fn patch(&mut self, plural: &str, name: &str, body: &Value, apply: bool) -> Answer {
@@ -463,28 +461,27 @@ impl World {
         self.check_scaled(plural, name, body);
         self.version += 1;
         let version = self.version.to_string();
-        let volumes_grow = self.volumes_grow;
-        let object = self.edit(plural, name);
+        let before = self.shared(plural, name).unwrap();
         let uid = &body["metadata"]["uid"];
-        if !uid.is_null() && *uid != object["metadata"]["uid"] {
+        if !uid.is_null() && *uid != before["metadata"]["uid"] {
             return refuse(StatusCode::CONFLICT, "Conflict");
         }
         let seen = &body["metadata"]["resourceVersion"];
-        if !seen.is_null() && *seen != object["metadata"]["resourceVersion"] {
+        if !seen.is_null() && *seen != before["metadata"]["resourceVersion"] {
             return refuse(StatusCode::CONFLICT, "Conflict");
         }
         if plural == "persistentvolumeclaims"
-            && let Some(refusal) = refuse_size(object, body, volumes_grow)
+            && let Some(refusal) = refuse_size(&before, body, self.volumes_grow)
         {
             return refusal;
         }
-        if apply && has_other_controller(object, body) {
+        if apply && has_other_controller(&before, body) {
             let reason =
                 "metadata.ownerReferences: Only one reference can have Controller set to true";
             return refuse(StatusCode::UNPROCESSABLE_ENTITY, reason);
         }
 
-        let before = object.clone();
+        let object = self.edit(plural, name);
         if apply {
             drop_common_metadata(&mut object["metadata"]);
         }
@@ -501,8 +498,8 @@ impl World {
         }
         let object = self.edit(plural, name);
         merge(object, body);
-        if *object == before {
-            return ok(&before);
+        if *object == **before {
+            return ok_stored(&before);
         }
         object["metadata"]["resourceVersion"] = json!(version);
         if object["spec"] != before["spec"] {
@@ -516,14 +513,14 @@ impl World {
                 "claims of a set cannot change"
             );
         }
-        let object = object.clone();
+        let object = self.shared(plural, name).unwrap();
         // Kubernetes deletes the object when the last finalizer is removed.
         let finalizers = object["metadata"]["finalizers"].as_array();
         let is_deleted = !object["metadata"]["deletionTimestamp"].is_null();
         if plural.starts_with("consul") && is_deleted && finalizers.is_none_or(Vec::is_empty) {
             self.remove(plural, name);
         }
-        ok(&object)
+        ok_stored(&object)
     }
 
     /// Removes the fields that the last apply set in the pod template. Labels and annotations of other managers stay.
@@ -615,11 +612,11 @@ impl World {
         let object = self.edit(plural, name);
         object["status"] = body["status"].clone();
         object["metadata"]["resourceVersion"] = json!(version);
-        ok(&object.clone())
+        ok_stored(self.objects.get(plural, name).unwrap())
     }
 
     fn delete(&mut self, plural: &str, name: &str, body: &Value) -> Answer {
-        let Some(object) = self.get(plural, name).cloned() else {
+        let Some(object) = self.shared(plural, name) else {
             return refuse(StatusCode::NOT_FOUND, "NotFound");
         };
         if name == self.kept {
@@ -668,11 +665,11 @@ impl World {
                 self.remove(plural, name);
             }
         }
-        ok(&object)
+        ok_stored(&object)
     }
 
     pub(super) fn evict(&mut self, name: &str, body: &Value) -> Answer {
-        let Some(pod) = self.get("pods", name).cloned() else {
+        let Some(pod) = self.shared("pods", name) else {
             return refuse(StatusCode::NOT_FOUND, "NotFound");
         };
         let uid = &body["deleteOptions"]["preconditions"]["uid"];

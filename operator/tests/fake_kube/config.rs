@@ -84,13 +84,14 @@ impl World {
         let name = own.map_or("demo-config", |volume| {
             volume["configMap"]["name"].as_str().unwrap()
         });
-        let key = ("configmaps".to_owned(), name.to_owned());
         let old = if is_new {
             None
         } else {
-            self.history.front().and_then(|old| old.get(&key))
+            self.history
+                .front()
+                .and_then(|old| old.get("configmaps", name))
         };
-        let Some(map) = old.or(self.objects.get(&key)) else {
+        let Some(map) = old.or(self.objects.get("configmaps", name)) else {
             return json!({});
         };
         if own.is_none() {

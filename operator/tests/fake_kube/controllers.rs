@@ -132,7 +132,7 @@ impl World {
                 self.create_claim(&pod, template, &set["spec"]["selector"]["matchLabels"]);
             }
             if self.get("pods", &pod).is_none() && !self.is_claim_deleted(&pod) {
-                let mut object = self.next_pod(&set, number);
+                let mut object = self.next_pod(set_name, number);
                 if self.gate_seconds.is_some() {
                     object["spec"]["readinessGates"] = json!([{"conditionType": GATE}]);
                 }

@@ -6,7 +6,6 @@ use http::StatusCode;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 
-use super::World;
 use super::api::{Answer, parameter, refuse};
 use super::config::items;
 use super::controllers::name;
@@ -14,6 +13,7 @@ use super::flaws::{Flaw, LAST_WORDS};
 use super::jobs::has_ended;
 use super::nodes::{NODE_GRACE_SECONDS, dedicated_node};
 use super::scheduler::Scheduler;
+use super::{Object, World};
 
 /// The condition of the injected readiness gate.
 pub(super) const GATE: &str = "target-health.example.com/demo";
@@ -25,7 +25,7 @@ pub(super) struct Sandbox {
     /// The agent comes first.
     containers: Vec<Container>,
     /// The last report and the pod that has it. Most turns change neither, and skip building the status.
-    reported: Option<(Vec<Container>, Arc<Value>)>,
+    reported: Option<(Vec<Container>, Arc<Object>)>,
 }
 
 #[derive(Clone, Default, PartialEq)]

@@ -14,6 +14,7 @@ mod flaws;
 mod jobs;
 mod kubelet;
 mod nodes;
+mod objects;
 mod outages;
 mod resize;
 mod revisions;
@@ -52,6 +53,8 @@ pub(crate) use daemon_set::Node;
 use faults::Fate;
 pub(crate) use faults::{CUTS, Cut, STALE_TURNS_MAX};
 pub(crate) use flaws::{Flaw, LAST_WORDS, MANY_CPUS, SPARE_POOL};
+use objects::Object;
+pub(crate) use objects::Objects;
 pub(crate) use outages::Outage;
 pub(crate) use resize::Resizing;
 pub(crate) use revisions::{Admission, BANNED, MISSING};
@@ -61,12 +64,6 @@ pub(crate) const NEXT_RELEASE: &str = "agent:next";
 
 /// Namespace and name of the cluster.
 pub(crate) const PLACE: (&str, &str) = ("prod", "demo");
-
-/// Plural and name.
-pub(crate) type Key = (String, String);
-
-/// Earlier states and forks share the objects that have not changed.
-pub(crate) type Objects = BTreeMap<Key, Arc<Value>>;
 
 #[derive(Clone)]
 pub(crate) struct World {
@@ -203,7 +200,7 @@ impl FakeKube {
         let clients = spec["clients"].as_i64().unwrap_or(0);
         let count = |number: i64| i32::try_from(number).unwrap();
         let world = World {
-            objects: BTreeMap::new(),
+            objects: Objects::default(),
             agents: Fake::new(fake::desired(count(servers), count(clients))),
             now: controllers::START.parse().unwrap(),
             sandboxes: BTreeMap::new(),
@@ -482,38 +479,27 @@ impl World {
         self.list("pods").next().is_none()
     }
 
-    pub(crate) fn list<'a>(&'a self, plural: &'a str) -> impl Iterator<Item = &'a Value> {
-        self.objects
-            .range((plural.to_owned(), String::new())..)
-            .take_while(move |((kind, _), _)| kind == plural)
-            .map(|(_, object)| &**object)
+    pub(crate) fn list(&self, plural: &str) -> impl Iterator<Item = &Value> + use<'_> {
+        self.objects.of(plural).values().map(|object| &***object)
     }
 
     pub(crate) fn get(&self, plural: &str, name: &str) -> Option<&Value> {
-        self.objects
-            .get(&(plural.to_owned(), name.to_owned()))
-            .map(Arc::as_ref)
+        Some(self.objects.get(plural, name)?)
     }
 
     /// As [`World::get`], for a caller that changes the world meanwhile.
-    fn shared(&self, plural: &str, name: &str) -> Option<Arc<Value>> {
-        self.objects
-            .get(&(plural.to_owned(), name.to_owned()))
-            .cloned()
+    fn shared(&self, plural: &str, name: &str) -> Option<Arc<Object>> {
+        self.objects.get(plural, name).cloned()
     }
 
     pub(crate) fn edit(&mut self, plural: &str, name: &str) -> &mut Value {
-        let key = (plural.to_owned(), name.to_owned());
         self.objects
-            .get_mut(&key)
-            .map(Arc::make_mut)
+            .get_mut(plural, name)
             .unwrap_or_else(|| panic!("there is no {plural}/{name}"))
     }
 
     pub(crate) fn remove(&mut self, plural: &str, name: &str) -> Option<Value> {
-        self.objects
-            .remove(&(plural.to_owned(), name.to_owned()))
-            .map(Arc::unwrap_or_clone)
+        self.objects.remove(plural, name)
     }
 
     pub(crate) fn cluster(&self) -> &Value {
@@ -521,12 +507,7 @@ impl World {
     }
 
     pub(crate) fn condition(&self, name: &str) -> String {
-        let conditions = self.cluster()["status"]["conditions"]
-            .as_array()
-            .cloned()
-            .unwrap_or_default();
-        let found = conditions
-            .iter()
+        let found = config::items(&self.cluster()["status"]["conditions"])
             .find(|condition| condition["type"] == name);
         found.map_or_else(String::new, |found| {
             let text = |key: &str| found[key].as_str().unwrap_or_default().to_owned();
@@ -570,7 +551,7 @@ impl World {
             .collect();
         names.iter().for_each(|name| self.agents.kill(name));
         while let Some(uid) = gone.pop() {
-            self.objects.retain(|(kind, _), object| {
+            self.objects.retain(|kind, object| {
                 let owners = object["metadata"]["ownerReferences"].as_array();
                 let owned = owners.is_some_and(|all| all.iter().any(|owner| owner["uid"] == uid));
                 let stays = kind == "persistentvolumeclaims" || !owned;

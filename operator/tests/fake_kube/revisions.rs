@@ -1,12 +1,10 @@
 //! The revisions of a StatefulSet, and the admission of pods.
 
-use std::hash::{DefaultHasher, Hash as _, Hasher as _};
-
 use serde_json::{Value, json};
 
-use super::World;
 use super::controllers::name;
 use super::kubelet::is_reported_ready;
+use super::{Object, World};
 
 /// Name of a Secret, ServiceAccount or PriorityClass that does not exist until a test supplies it.
 pub(crate) const MISSING: &str = "missing";
@@ -36,33 +34,18 @@ fn partition(set: &Value) -> Option<u64> {
 }
 
 impl World {
-    fn update_revision(&self, set: &Value) -> String {
-        let template = &set["spec"]["template"];
-        if let Some(known) = set["status"]["updateRevision"].as_str()
-            && self.revisions.get(known) == Some(template)
-        {
-            return known.to_owned();
-        }
-        let mut template = template.clone();
-        template.sort_all_objects();
-        let mut hasher = DefaultHasher::new();
-        template.to_string().hash(&mut hasher);
-        format!("{:x}", hasher.finish())
-    }
-
     /// The pod that the StatefulSet controller would create now.
-    pub(crate) fn next_pod(&self, set: &Value, ordinal: u64) -> Value {
+    pub(crate) fn next_pod(&self, set_name: &str, ordinal: u64) -> Value {
+        let set = self.objects.get("statefulsets", set_name).unwrap();
         let current = set["status"]["currentRevision"]
             .as_str()
             .filter(|name| self.revisions.contains_key(*name));
         let is_below_partition = partition(set).is_some_and(|first| ordinal < first);
         let (mut pod, revision) = match current {
-            Some(current) if is_below_partition => {
-                (self.revisions[current].clone(), current.to_owned())
-            }
-            _ => (set["spec"]["template"].clone(), self.update_revision(set)),
+            Some(current) if is_below_partition => (self.revisions[current].clone(), current),
+            _ => (set["spec"]["template"].clone(), set.template_hash()),
         };
-        pod["metadata"]["name"] = json!(format!("{}-{ordinal}", name(set)));
+        pod["metadata"]["name"] = json!(format!("{set_name}-{ordinal}"));
         pod["metadata"]["labels"][HASH] = json!(revision);
         pod["metadata"]["labels"]["statefulset.kubernetes.io/pod-name"] = json!(name(&pod));
         let image = &mut pod["spec"]["containers"][0]["image"];
@@ -73,16 +56,16 @@ impl World {
     }
 
     /// Replaces outdated pods at or above the partition, without regard for the quorum, and writes the status.
-    pub(super) fn turn_revisions(&mut self, set: &Value, replicas: u64) {
+    pub(super) fn turn_revisions(&mut self, set: &Object, replicas: u64) {
         let status = &set["status"];
-        let update = self.update_revision(set);
+        let update = set.template_hash();
         self.revisions
-            .entry(update.clone())
+            .entry(update.to_owned())
             .or_insert_with(|| set["spec"]["template"].clone());
         let mut current = status["currentRevision"]
             .as_str()
             .filter(|name| self.revisions.contains_key(*name))
-            .unwrap_or(&update);
+            .unwrap_or(update);
         if let Some(first) = partition(set) {
             let pod = |ordinal| self.get("pods", &format!("{}-{ordinal}", name(set)));
             let is_updated = |pod: &Value| pod["metadata"]["labels"][HASH] == update;
@@ -94,7 +77,7 @@ impl World {
                         && pod["metadata"]["deletionTimestamp"].is_null()
                 })
             }) {
-                current = &update;
+                current = update;
             }
             if let Some(outdated) = (first..replicas)
                 .filter_map(pod)

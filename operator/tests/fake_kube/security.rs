@@ -206,8 +206,9 @@ impl World {
         let secrets = secrets.map(|key| self.secret("demo-security", key));
         let secrets: Vec<_> = secrets.into_iter().flatten().collect();
         let (former, clean) = &self.protection.searched;
-        for (key @ (plural, name), object) in &self.objects {
-            if *former == secrets && clean.get(key).is_some_and(|old| Arc::ptr_eq(old, object)) {
+        for (plural, name, object) in self.objects.iter() {
+            let old = clean.get(plural, name);
+            if *former == secrets && old.is_some_and(|old| Arc::ptr_eq(old, object)) {
                 continue;
             }
             let is_shown = |secret: &String| plural != "secrets" && contains(object, secret);

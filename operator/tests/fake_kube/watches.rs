@@ -130,26 +130,27 @@ impl Server {
     /// Sends the events for all changes since the last call.
     pub(crate) fn publish(&mut self) {
         let mut world = self.platform.world();
-        let mut before = std::mem::replace(&mut self.published, world.objects.clone());
+        let before = std::mem::replace(&mut self.published, world.objects.clone());
         let mut events = Vec::new();
-        for (key, object) in &self.published {
-            if before
-                .remove(key)
-                .is_none_or(|old| version(&old) != version(object))
-            {
+        for (plural, name, object) in self.published.iter() {
+            let old = before.get(plural, name);
+            if old.is_none_or(|old| version(old) != version(object)) {
                 // The catalog sync watches whole objects.
-                let is_whole = matches!(&*key.0, "services" | "endpointslices");
+                let is_whole = matches!(plural, "services" | "endpointslices");
                 let object = if is_whole {
                     Value::clone(object)
                 } else {
                     metadata(object)
                 };
-                events.push((key.0.clone(), "MODIFIED", object));
+                events.push((plural, "MODIFIED", object));
             }
         }
-        for ((plural, _), object) in before {
+        for (plural, name, object) in before.iter() {
+            if self.published.get(plural, name).is_some() {
+                continue;
+            }
             world.version += 1;
-            let mut object = metadata(&object);
+            let mut object = metadata(object);
             object["metadata"]["resourceVersion"] = json!(world.version.to_string());
             events.push((plural, "DELETED", object));
         }
@@ -159,7 +160,8 @@ impl Server {
             for (_, watch) in self.open.iter().filter(|(watched, _)| *watched == plural) {
                 send(watch, &event);
             }
-            self.history.push((version(&object), plural, event));
+            self.history
+                .push((version(&object), plural.to_owned(), event));
         }
     }
 

@@ -143,8 +143,8 @@ fn count_copies(platform: &FakeKube) -> usize {
     let world = platform.world();
     world
         .objects
-        .keys()
-        .filter(|(plural, _)| plural.starts_with("configmaps@team"))
+        .iter()
+        .filter(|(plural, ..)| plural.starts_with("configmaps@team"))
         .count()
 }
 

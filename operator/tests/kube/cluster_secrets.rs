@@ -13,13 +13,20 @@ use operator::plan::Step;
 const SECRET: &str = "demo-security";
 const RENDERED: [&str; 2] = ["demo-server-secure", "demo-client-secure"];
 
-fn lose(platform: &FakeKube, names: &[&str]) -> Vec<((String, String), std::sync::Arc<Value>)> {
+/// Deletes Secrets, and returns them.
+fn lose(platform: &FakeKube, names: &[&str]) -> Vec<Value> {
     let mut world = platform.world();
-    let take = |name: &&str| {
-        let object = world.remove("secrets", name).unwrap();
-        (("secrets".to_owned(), (*name).to_owned()), object.into())
-    };
+    let take = |name: &&str| world.remove("secrets", name).unwrap();
     names.iter().map(take).collect()
+}
+
+/// Puts lost Secrets back unchanged.
+fn restore(platform: &FakeKube, secrets: &[Value]) {
+    let objects = &mut platform.world().objects;
+    for secret in secrets {
+        let name = secret["metadata"]["name"].as_str().unwrap();
+        objects.insert("secrets", name, secret.clone());
+    }
 }
 
 /// Asserts that for several rounds only the status is written, and that `Stalled` contains these texts.
@@ -143,14 +150,14 @@ async fn losing_the_security_secret_and_a_mounted_secret_stalls_the_operator() {
             &["Secret demo-security is missing", &missing, remedy],
         )
         .await;
-        platform.world().objects.extend(kept);
+        restore(&platform, &kept);
         rest(&platform).await;
         assert_eq!((cluster_secret(&platform), pods(&platform)), before);
     }
     // The other two Secrets are sufficient.
     let kept = lose(&platform, &[SECRET, RENDERED[0]]);
     stalls(&platform, &["Secret demo-security is missing"]).await;
-    platform.world().objects.extend(kept.into_iter().skip(1));
+    restore(&platform, &kept[1..]);
     rest(&platform).await;
     assert_eq!(security(&platform), full());
 }
@@ -197,10 +204,7 @@ async fn a_damaged_secret_stalls_the_operator_with_the_reason() {
             (security(&platform), pods(&platform)),
             (full(), before.1.clone())
         );
-        platform
-            .world()
-            .objects
-            .insert(("secrets".into(), SECRET.into()), kept.into());
+        platform.world().objects.insert("secrets", SECRET, kept);
         rest(&platform).await;
         assert_eq!(cluster_secret(&platform), before.0);
     }
@@ -227,11 +231,11 @@ async fn a_secret_rebuild_stalls_if_template_and_status_have_different_security_
         &["StatefulSet demo-server has gossip=Disabled,tls=Full,acl=Full"],
     )
     .await;
-    platform.world().objects.extend(kept);
+    restore(&platform, &kept);
     platform
         .world()
         .objects
-        .insert(("statefulsets".into(), "demo-server".into()), set.into());
+        .insert("statefulsets", "demo-server", set);
     rest(&platform).await;
 }
 
@@ -250,7 +254,7 @@ async fn recreated_cluster_with_old_volumes_stalls_until_its_secrets_are_restore
         ],
     )
     .await;
-    platform.world().objects.extend(kept);
+    restore(&platform, &kept);
     rest(&platform).await;
     assert_eq!(security(&platform), full());
 }

@@ -9,14 +9,14 @@ use crate::support::metadata::{assert_team_of, set_team};
 
 #[track_caller]
 fn assert_team(platform: &FakeKube, team: Option<&str>) {
-    for ((plural, name), object) in platform.world().objects.iter() {
-        if ["consulclusters", "controllerrevisions"].contains(&plural.as_str()) {
+    for (plural, name, object) in platform.world().objects.iter() {
+        if ["consulclusters", "controllerrevisions"].contains(&plural) {
             continue;
         }
         for part in object
             .pointer("/spec/template")
             .into_iter()
-            .chain([&**object])
+            .chain([&***object])
         {
             for field in ["labels", "annotations"] {
                 assert_eq!(

@@ -116,12 +116,11 @@ async fn unowned_claims_with_the_id_of_an_older_cluster_are_treated_as_foreign()
         let mut original = world.cluster().clone();
         original["metadata"] = json!({"namespace": "old", "name": "first", "creationTimestamp": "2020-01-01T00:00:00Z"});
         world.delete_cluster();
-        world.objects.retain(|(plural, _), _| plural != "pods");
+        world.objects.retain(|plural, _| plural != "pods");
         world.make_cluster(three());
         world.edit("consulclusters", "demo")["metadata"]["creationTimestamp"] =
             json!("2026-01-01T00:00:00Z");
-        let key = ("consulclusters".to_owned(), "first".to_owned());
-        world.objects.insert(key, original.into());
+        world.objects.insert("consulclusters", "first", original);
     }
     codes(&platform, "old/first").await;
 }

@@ -122,7 +122,7 @@ fn end_state(platform: &FakeKube) -> Value {
     let objects = world
         .objects
         .iter()
-        .map(|((plural, name), object)| (format!("{plural}/{name}"), Value::clone(object)));
+        .map(|(plural, name, object)| (format!("{plural}/{name}"), Value::clone(object)));
     let mut state = Value::Object(objects.collect());
     // Any server can be the leader in the end.
     let status = &mut state[format!("consulclusters/{}", PLACE.1)]["status"];

@@ -170,7 +170,7 @@ async fn recreated_pod_keeps_the_old_image_until_the_rollout_reaches_it() {
     let platform = settled(unprotected(3)).await;
     let next_image = |ordinal| {
         let world = platform.world();
-        world.next_pod(world.get("statefulsets", "demo-server").unwrap(), ordinal)["spec"]["containers"][0]["image"].take()
+        world.next_pod("demo-server", ordinal)["spec"]["containers"][0]["image"].take()
     };
     platform.world().change("image", json!("agent:2"));
     run_until(&platform, "the second turn", |_| next_image(1) == "agent:2").await;

@@ -225,8 +225,8 @@ impl Run {
             .filter_map(|pod| world.start_refusal(pod));
         let has_typo = refusals.any(|why| why.contains(TYPO));
         assert!(!has_typo || self.is_unchecked, "the typo was published");
-        let set = world.get("statefulsets", "demo-server");
-        let is_formed = set.is_some_and(|set| !set.to_string().contains("\"-bootstrap\""))
+        let set = world.objects.get("statefulsets", "demo-server");
+        let is_formed = set.is_some_and(|set| !set.text().contains("\"-bootstrap\""))
             && !world.cluster()["status"]["clusterID"].is_null();
         self.is_unchecked |= !is_formed && !world.cluster()["spec"]["config"][TYPO].is_null();
     }

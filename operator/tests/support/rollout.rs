@@ -54,7 +54,7 @@ pub(crate) fn affected(world: &World, set: &str) -> Vec<u64> {
         world
             .get("pods", &format!("{set}-{ordinal}"))
             .is_some_and(is_bad)
-            || is_bad(&world.next_pod(object, *ordinal))
+            || is_bad(&world.next_pod(set, *ordinal))
     };
     (0..object["spec"]["replicas"].as_u64().unwrap())
         .filter(is_affected)
@@ -69,7 +69,7 @@ pub(crate) fn endangered(world: &World, set: &str) -> Vec<u64> {
     let is_safe = |ordinal: &u64| {
         let pod = world.get("pods", &format!("{set}-{ordinal}"));
         pod.is_none_or(|pod| world.would_start(pod))
-            && world.would_start(&world.next_pod(object, *ordinal))
+            && world.would_start(&world.next_pod(set, *ordinal))
     };
     (0..object["spec"]["replicas"].as_u64().unwrap())
         .filter(|ordinal| !is_safe(ordinal))

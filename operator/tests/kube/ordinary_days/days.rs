@@ -87,7 +87,7 @@ impl Operator {
             resources,
             runs_from,
             restart: None,
-            watched: Objects::new(),
+            watched: Objects::default(),
             pause_seconds: 1,
             last_reconcile: Timestamp::UNIX_EPOCH,
             is_steady: false,
@@ -96,7 +96,7 @@ impl Operator {
 
     /// Makes the next reconcile due at once.
     fn wake(&mut self) {
-        self.watched.clear();
+        self.watched = Objects::default();
         self.is_steady = false;
     }
 }
@@ -481,11 +481,8 @@ fn after(time: Timestamp, seconds: i64) -> Timestamp {
 
 /// Whether an object of a built-in kind differs.
 fn has_changed(before: &Objects, now: &Objects) -> bool {
-    let [before, now] = [before, now].map(|objects| {
-        let all = objects.iter();
-        all.filter(|((plural, _), _)| !plural.starts_with("consul"))
-    });
-    !before.eq(now)
+    now.changed_kinds(before)
+        .any(|plural| !plural.starts_with("consul"))
 }
 
 /// Null if the resource lacks that condition.

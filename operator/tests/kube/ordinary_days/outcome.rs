@@ -71,7 +71,7 @@ impl Outcome {
     pub(super) fn of(world: &mut World, chart: &Chart) -> Self {
         let mut outcome = Outcome(BTreeMap::new());
         let mut revisions = BTreeMap::new();
-        for ((plural, name), object) in &world.objects {
+        for (plural, name, object) in world.objects.iter() {
             if is_left_over(world, plural, object) {
                 continue;
             }
