@@ -59,6 +59,12 @@ struct Node {
     gossip: BTreeMap<String, GossipStatus>,
 }
 
+impl Node {
+    fn answers(&self) -> bool {
+        matches!(&self.run, Some(run) if run.age >= START_TICKS && !run.deaf)
+    }
+}
+
 #[derive(Debug, Clone)]
 struct Member {
     name: String,
@@ -257,31 +263,25 @@ impl Fake {
     }
 
     pub(crate) fn answers(&self, name: &str) -> bool {
-        self.nodes
-            .get(name)
-            .and_then(|n| n.run.as_ref())
-            .is_some_and(|run| run.age >= START_TICKS && !run.deaf)
+        self.nodes.get(name).is_some_and(Node::answers)
     }
 
     /// Whether the server cannot reach a majority because of lost addresses.
     pub(crate) fn is_cut_off(&self, name: &str) -> bool {
-        let runs = || self.nodes.values().filter_map(|node| node.run.as_ref());
-        let is_majority = runs().filter(|run| run.lost).count() > runs().count() / 2;
-        let is_only_voter = self.clusters.values().any(|cluster| {
+        let Some(own) = self.nodes.get(name).and_then(|node| node.run.as_ref()) else {
+            return false;
+        };
+        let is_unreachable = if self.connections_last {
+            let runs = || self.nodes.values().filter_map(|node| node.run.as_ref());
+            own.late && !own.lost && runs().filter(|run| run.lost).count() > runs().count() / 2
+        } else {
+            own.lost
+        };
+        let is_only_voter = |cluster: &Cluster| {
             let voters = cluster.config.iter().filter(|m| m.voter);
             voters.map(|m| m.name.as_str()).eq([name])
-        });
-        let own = self.nodes.get(name).and_then(|node| node.run.as_ref());
-        if is_only_voter {
-            return false;
-        }
-        own.is_some_and(|own| {
-            if self.connections_last {
-                is_majority && own.late && !own.lost
-            } else {
-                own.lost
-            }
-        })
+        };
+        is_unreachable && !self.clusters.values().any(is_only_voter)
     }
 
     /// Whether the member takes part in Raft: it runs with its original Raft directory.
@@ -294,15 +294,10 @@ impl Fake {
     }
 
     fn depose(&mut self) {
-        let up: BTreeSet<_> = self
-            .nodes
-            .keys()
-            .filter(|name| self.answers(name))
-            .cloned()
-            .collect();
+        let is_up = |leader: &String| self.nodes.get(leader).is_some_and(Node::answers);
         for cluster in self.clusters.values_mut() {
-            cluster.leader = cluster.leader.take().filter(|leader| up.contains(leader));
-            cluster.deposed = cluster.deposed.take().filter(|leader| up.contains(leader));
+            cluster.leader = cluster.leader.take().filter(is_up);
+            cluster.deposed = cluster.deposed.take().filter(is_up);
         }
     }
 
@@ -399,7 +394,7 @@ impl Fake {
             process,
             raft_data,
             moved_aside: node.moved.clone(),
-            answers: self.answers(name).then(|| self.say(name, node)),
+            answers: node.answers().then(|| self.say(name, node)),
         }
     }
 

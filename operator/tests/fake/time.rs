@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use operator::observe::GossipStatus;
 use uuid::Uuid;
 
-use super::{Cluster, Fake, Member};
+use super::{Cluster, Fake, Member, Node};
 
 impl Fake {
     pub(super) fn tick(&mut self) {
@@ -19,12 +19,17 @@ impl Fake {
         let forming: Vec<_> = self
             .nodes
             .iter()
-            .filter(|(name, n)| {
-                let blank = n.folder.as_ref().is_some_and(|f| f.log == 0);
-                let sees = n.gossip.iter().any(|(o, s)| {
-                    *s == GossipStatus::Alive && self.folder(o).is_some_and(|f| f.cluster.is_some())
-                });
-                n.run.as_ref().is_some_and(|r| r.flag) && self.answers(name) && blank && !sees
+            .filter(|(name, node)| {
+                let is_flagged = node.run.as_ref().is_some_and(|run| run.flag);
+                let is_blank = node.folder.as_ref().is_some_and(|folder| folder.log == 0);
+                let shows_cluster = |(other, status): (&String, &GossipStatus)| {
+                    *status == GossipStatus::Alive
+                        && self.folder(other).is_some_and(|f| f.cluster.is_some())
+                };
+                is_flagged
+                    && is_blank
+                    && self.answers(name)
+                    && !node.gossip.iter().any(shows_cluster)
             })
             .map(|(name, _)| name.clone())
             .collect();
@@ -80,34 +85,42 @@ impl Fake {
 
     /// Detects failures, and lets restarted members rejoin the members that they know.
     fn gossip(&mut self) {
-        let up: BTreeSet<_> = self
-            .nodes
-            .keys()
-            .filter(|name| self.answers(name))
-            .cloned()
-            .collect();
-        let knows: BTreeSet<_> = self
-            .nodes
-            .iter()
-            .flat_map(|(n, node)| node.gossip.keys().map(move |o| (n.clone(), o.clone())))
-            .collect();
-        for (name, node) in &mut self.nodes {
-            for (other, status) in &mut node.gossip {
-                let mutual = up.contains(name) && knows.contains(&(other.clone(), name.clone()));
-                *status = match *status {
+        let mut changes = Vec::new();
+        for (name, node) in &self.nodes {
+            let is_up = node.answers();
+            for (other, status) in &node.gossip {
+                let responds = |peer: &Node| peer.answers() && peer.gossip.contains_key(name);
+                let next = match status {
                     GossipStatus::Left => GossipStatus::Left,
-                    _ if up.contains(other) && mutual => GossipStatus::Alive,
+                    _ if is_up && self.nodes.get(other).is_some_and(responds) => {
+                        GossipStatus::Alive
+                    }
                     _ => GossipStatus::Failed,
                 };
+                if next != *status {
+                    changes.push((name.clone(), other.clone(), next));
+                }
             }
+        }
+
+        for (name, other, status) in changes {
+            self.nodes
+                .get_mut(&name)
+                .unwrap()
+                .gossip
+                .insert(other, status);
         }
     }
 
     fn raft(&mut self, id: Uuid) {
         self.depose();
         let mut cluster = self.clusters[&id].clone();
-        let voters: Vec<_> = cluster.config.iter().filter(|m| m.voter).cloned().collect();
-        let active: Vec<_> = voters.iter().filter(|m| self.takes_part(m)).collect();
+        let voters: Vec<_> = cluster.config.iter().filter(|m| m.voter).collect();
+        let active: Vec<_> = voters
+            .iter()
+            .copied()
+            .filter(|m| self.takes_part(m))
+            .collect();
         if active.len() <= voters.len() / 2 {
             let last = cluster.leader.take().or(cluster.deposed.take());
             cluster.deposed = if self.has_stale_leaders { last } else { None };
@@ -137,10 +150,10 @@ impl Fake {
     /// The leader writes, replicates, and changes one peer at a time to match gossip.
     fn lead(&mut self, id: Uuid, cluster: &mut Cluster, leader: &str) {
         cluster.committed += 1;
-        for member in cluster.config.clone() {
+        for member in &cluster.config {
             let known = member.name == leader
                 || self.nodes[leader].gossip.get(&member.name) == Some(&GossipStatus::Alive);
-            if self.takes_part(&member)
+            if self.takes_part(member)
                 && known
                 && let Some(folder) = self
                     .nodes
@@ -152,7 +165,7 @@ impl Fake {
             }
         }
 
-        let gossip = self.nodes[leader].gossip.clone();
+        let gossip = &self.nodes[leader].gossip;
         if let Some(gone) = cluster
             .config
             .iter()
@@ -182,7 +195,7 @@ impl Fake {
             return;
         }
 
-        for (name, status) in &gossip {
+        for (name, status) in gossip {
             let node = &self.nodes[name];
             if !node.server || *status != GossipStatus::Alive || !self.answers(name) {
                 continue;
