@@ -118,47 +118,42 @@ fn refuse_size(claim: &Value, body: &Value, may_grow: bool) -> Option<Answer> {
     })
 }
 
-/// Evaluates a label selector such as `a=b,c in (x,y)`.
-pub(super) fn selected(object: &Value, selector: &str) -> bool {
-    let label = |key: &str| {
-        object["metadata"]["labels"][key]
-            .as_str()
-            .unwrap_or_default()
-            .to_owned()
-    };
-    let (exact, sets): (Vec<_>, Vec<_>) = selector
-        .split_inclusive(')')
-        .flat_map(|part| {
-            // A comma in parentheses separates values, any other one separates terms.
-            match part.split_once(" in (") {
-                Some((before, values)) => {
-                    let (terms, key) = before.rsplit_once(',').unwrap_or(("", before));
-                    let mut all: Vec<String> = terms
-                        .split(',')
-                        .filter(|t| !t.is_empty())
-                        .map(str::to_owned)
-                        .collect();
-                    all.push(format!("{key} in {}", values.trim_end_matches(')')));
-                    all
-                }
-                None => part
-                    .split(',')
-                    .filter(|t| !t.is_empty())
-                    .map(str::to_owned)
-                    .collect(),
+/// A label selector such as `a=b,c!=d,e in (x,y)`.
+pub(super) struct Selector(Vec<Term>);
+
+struct Term {
+    key: String,
+    values: Vec<String>,
+    is_negated: bool,
+}
+
+impl Selector {
+    /// The selector of a request. Without one, every object matches.
+    pub(super) fn of(query: &str) -> Self {
+        let selector = parameter(query, "labelSelector").unwrap_or_default();
+        let mut terms: Vec<Term> = Vec::new();
+        for part in selector.split(',').filter(|part| !part.is_empty()) {
+            let part = part.trim_end_matches(')');
+            match part.split_once('=').or_else(|| part.split_once(" in (")) {
+                Some((key, value)) => terms.push(Term {
+                    key: key.trim_end_matches('!').to_owned(),
+                    values: vec![value.to_owned()],
+                    is_negated: key.ends_with('!'),
+                }),
+                // A comma in parentheses separates values.
+                None => terms.last_mut().unwrap().values.push(part.to_owned()),
             }
-        })
-        .partition(|term| !term.contains(" in "));
-    exact.iter().all(|term| {
-        if let Some((key, value)) = term.split_once("!=") {
-            return label(key) != value;
         }
-        term.split_once('=')
-            .is_some_and(|(key, value)| label(key) == value)
-    }) && sets.iter().all(|term| {
-        term.split_once(" in ")
-            .is_some_and(|(key, values)| values.split(',').any(|v| v == label(key)))
-    })
+        Selector(terms)
+    }
+
+    pub(super) fn matches(&self, object: &Value) -> bool {
+        let labels = &object["metadata"]["labels"];
+        self.0.iter().all(|term| {
+            let label = labels[&term.key].as_str().unwrap_or_default();
+            term.values.iter().any(|value| value == label) != term.is_negated
+        })
+    }
 }
 
 pub(super) fn decode(text: &str) -> String {
@@ -283,10 +278,11 @@ impl World {
 
     /// Lists the ConfigMaps of all namespaces. Those of other namespaces are stored under the plural `configmaps@NAMESPACE`.
     fn all_config_maps(&self, query: &str) -> Answer {
-        let selector = parameter(query, "labelSelector").unwrap_or_default();
-        let maps = self.seen().iter().filter(|(plural, _, map)| {
-            plural.starts_with("configmaps") && selected(map, &selector)
-        });
+        let selector = Selector::of(query);
+        let maps = self
+            .seen()
+            .iter()
+            .filter(|(plural, _, map)| plural.starts_with("configmaps") && selector.matches(map));
         let items: Vec<&Value> = maps.map(|(_, _, map)| &***map).collect();
         ok(&json!({"metadata": {}, "items": items}))
     }
@@ -317,7 +313,7 @@ impl World {
                 None => refuse(StatusCode::NOT_FOUND, "NotFound"),
             };
         }
-        let selector = parameter(query, "labelSelector").unwrap_or_default();
+        let selector = Selector::of(query);
         let after = parameter(query, "continue").unwrap_or_default();
         // An API server may return fewer items than the limit, so small tests have several pages too.
         let limit = parameter(query, "limit")
@@ -325,7 +321,7 @@ impl World {
         let mut found = objects
             .of(rest[0])
             .iter()
-            .filter(|(name, object)| **name > after && selected(object, &selector));
+            .filter(|(name, object)| **name > after && selector.matches(object));
         let page: Vec<_> = found.by_ref().take(limit).collect();
         let token = match (page.last(), found.next()) {
             (Some((last, _)), Some(_)) => last.as_str(),

@@ -160,11 +160,14 @@ impl World {
 
         let status = self.daemon_status(&set);
         let generation = self.daemon_set.generation.to_string();
-        let set = self.edit("daemonsets", SET);
-        if set["spec"]["template"].is_object() {
-            set["metadata"]["annotations"][TEMPLATE_GENERATION] = json!(generation);
+        let is_annotated = set["metadata"]["annotations"][TEMPLATE_GENERATION] == generation;
+        if set["spec"]["template"].is_object() && !is_annotated {
+            self.edit("daemonsets", SET)["metadata"]["annotations"][TEMPLATE_GENERATION] =
+                json!(generation);
         }
-        set["status"] = status;
+        if set["status"] != status {
+            self.edit("daemonsets", SET)["status"] = status;
+        }
     }
 
     /// Creates the missing pods, and deletes those on nodes that the template does not select.

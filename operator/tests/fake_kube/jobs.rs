@@ -42,7 +42,8 @@ pub(super) fn has_ended(pod: &Value) -> bool {
 impl World {
     /// A pod is created in one turn and ends in the next one.
     pub(super) fn turn_jobs(&mut self) {
-        let jobs: Vec<Value> = self.list("jobs").filter(|j| has_job(j)).cloned().collect();
+        let jobs = self.objects.of("jobs").values();
+        let jobs: Vec<_> = jobs.filter(|job| has_job(job)).cloned().collect();
         let is_gone = |pod: &Value| {
             let owner = &pod["metadata"]["ownerReferences"][0]["uid"];
             let has_job = jobs.iter().any(|job| job["metadata"]["uid"] == *owner);

@@ -7,7 +7,7 @@ use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 
 use super::World;
-use super::api::{Answer, ok, parameter, refuse, selected};
+use super::api::{Answer, Selector, ok, refuse};
 use super::config::items;
 use super::controllers::name;
 
@@ -249,9 +249,9 @@ impl World {
                 return Some(refuse(StatusCode::FORBIDDEN, "Forbidden"));
             }
             ["nodes"] => {
-                let selector = parameter(query, "labelSelector").unwrap_or_default();
+                let selector = Selector::of(query);
                 let mut nodes = self.node_objects();
-                nodes.retain(|node| selected(node, &selector));
+                nodes.retain(|node| selector.matches(node));
                 Some(json!({"metadata": {}, "items": nodes}))
             }
             ["nodes", name] => {
@@ -261,11 +261,10 @@ impl World {
             ["persistentvolumes", name] => Some(self.volume(name)),
             _ => return None,
         };
-        Some(
-            found.map_or(refuse(StatusCode::NOT_FOUND, "NotFound"), |found| {
-                ok(&found)
-            }),
-        )
+        Some(match found {
+            Some(found) => ok(&found),
+            None => refuse(StatusCode::NOT_FOUND, "NotFound"),
+        })
     }
 
     /// The Nodes as the API server shows them.

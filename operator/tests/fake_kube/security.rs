@@ -91,9 +91,11 @@ impl World {
             return String::new();
         }
         let uid = self.get("pods", pod).unwrap()["metadata"]["uid"].to_string();
-        let mounted = self.mounted(pod);
-        let files = &mut self.protection.files;
-        files.entry(uid).or_insert(mounted).clone()
+        if !self.protection.files.contains_key(&uid) {
+            let mounted = self.mounted(pod);
+            self.protection.files.insert(uid.clone(), mounted);
+        }
+        self.protection.files[&uid].clone()
     }
 
     /// Whether each agent with TLS has loaded the certificates that its pod has now.
