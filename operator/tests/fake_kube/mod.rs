@@ -18,6 +18,7 @@ mod objects;
 mod outages;
 mod resize;
 mod revisions;
+mod running;
 mod scheduler;
 mod security;
 mod services;
@@ -58,6 +59,7 @@ pub(crate) use objects::Objects;
 pub(crate) use outages::Outage;
 pub(crate) use resize::Resizing;
 pub(crate) use revisions::{Admission, BANNED, MISSING};
+pub(crate) use running::Operator;
 
 /// An image whose servers write a format that other images do not know.
 pub(crate) const NEXT_RELEASE: &str = "agent:next";
@@ -314,7 +316,7 @@ impl FakeKube {
     }
 
     /// Starts an operator.
-    pub(crate) fn operator(&self) -> Worker {
+    pub(crate) fn operator(&self) -> Operator {
         let options = Options {
             namespace: None,
             image: Some("agent:1".into()),
@@ -333,12 +335,14 @@ impl FakeKube {
         let agents =
             Agents::new(self.client(), Reach::Proxy).with_expiry_probe(Box::new(has_expired));
         let platform = self.clone();
-        Worker::with_agents(self.client(), agents, options, Arc::new(Metrics::default()))
-            .with_clock(move || platform.world().now)
+        let worker =
+            Worker::with_agents(self.client(), agents, options, Arc::new(Metrics::default()))
+                .with_clock(move || platform.world().now);
+        Operator::new(worker)
     }
 
     /// One reconciliation and one turn of everything else. None if the operator failed or ended.
-    pub(crate) async fn round(&self, operator: &Worker) -> Option<Step> {
+    pub(crate) async fn round(&self, operator: &Operator) -> Option<Step> {
         match self.round_beside(operator, operator).await {
             Reconciled::Step(step) => Some(step),
             Reconciled::Failed(_) | Reconciled::Died | Reconciled::Parked => None,
@@ -346,11 +350,13 @@ impl FakeKube {
     }
 
     /// Like [`Self::round`], but `other` reconciles while a request of `operator` is parked.
-    pub(crate) async fn round_beside(&self, operator: &Worker, other: &Worker) -> Reconciled {
+    pub(crate) async fn round_beside(&self, operator: &Operator, other: &Operator) -> Reconciled {
         {
             let mut world = self.world();
             world.stale = std::mem::take(&mut world.stale_next).max(world.stale);
         }
+        operator.watch(&self.world().objects);
+        let is_undisturbed = self.world().sees_all();
         let earlier = self.world().requests.len();
         let mut reconcile = pin!(operator.reconcile(PLACE.0, PLACE.1));
         let mut reconciled = Reconciled::Parked;
@@ -373,8 +379,10 @@ impl FakeKube {
             if reconciled == Reconciled::Parked {
                 self.world().stale = 0;
                 for _ in 0..PARKED_ROUNDS {
+                    other.support_object_changed(PLACE.0, PLACE.1);
                     let _ = other.reconcile(PLACE.0, PLACE.1).await;
-                    self.pass(other);
+                    other.support_object_changed(PLACE.0, PLACE.1);
+                    self.pass();
                 }
                 self.gate.notify_one();
             }
@@ -388,25 +396,32 @@ impl FakeKube {
             let mut world = self.world();
             world.stale = 0;
             world.note_step(earlier, &reconciled);
+
+            operator.watch(&world.objects);
+            // After a fault or a refusal, a real operator reads the supporting objects again on a timer, which runs in real time.
+            let has_applied = matches!(reconciled, Reconciled::Step(_))
+                && world.condition("ObjectsApplied").starts_with("True");
+            if !is_undisturbed || !has_applied {
+                operator.support_object_changed(PLACE.0, PLACE.1);
+            }
+
             if matches!(&reconciled, Reconciled::Step(step) if format!("{step:?}").starts_with("Wait(Trial"))
             {
                 world.skip(TRIAL_ROUND_SECONDS - 1);
             }
         }
-        self.pass(operator);
+        self.pass();
         reconciled
     }
 
     /// One turn of everything except the operator.
-    fn pass(&self, operator: &Worker) {
-        // Notify the operator directly, because there are no watches here.
-        operator.support_object_changed(PLACE.0, PLACE.1);
+    fn pass(&self) {
         self.world().turn();
         self.world().check();
     }
 
     /// Runs rounds until the cluster is steady. False if that never happens.
-    pub(crate) async fn settle(&self, operator: &Worker) -> bool {
+    pub(crate) async fn settle(&self, operator: &Operator) -> bool {
         let mut stalled = 0;
         for _ in 0..ROUNDS_MAX {
             match self.round(operator).await {
@@ -422,7 +437,7 @@ impl FakeKube {
     }
 
     /// Sets `spec.hibernate` and runs rounds until all pods are gone. False if that never happens.
-    pub(crate) async fn hibernate(&self, operator: &Worker) -> bool {
+    pub(crate) async fn hibernate(&self, operator: &Operator) -> bool {
         self.world().change("hibernate", json!(true));
         for _ in 0..ROUNDS_MAX {
             if let Some(Step::Hibernated { .. }) = self.round(operator).await {

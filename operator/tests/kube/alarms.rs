@@ -1,12 +1,11 @@
 //! `status.alarms` and `status.remedies`.
 
-use operator::controller::Worker;
 use serde_json::Value;
 
-use crate::fake_kube::FakeKube;
+use crate::fake_kube::{FakeKube, Operator};
 use crate::support::cluster::{settled, three};
 
-async fn steady() -> (FakeKube, Worker) {
+async fn steady() -> (FakeKube, Operator) {
     let platform = settled(three()).await;
     let operator = platform.operator();
     observe(&platform, &operator).await;
@@ -14,7 +13,7 @@ async fn steady() -> (FakeKube, Worker) {
 }
 
 /// Runs some rounds. Returns the number of status writes, and the reasons of the Events.
-async fn observe(platform: &FakeKube, operator: &Worker) -> (usize, Vec<String>) {
+async fn observe(platform: &FakeKube, operator: &Operator) -> (usize, Vec<String>) {
     platform.world().writes.clear();
     platform.world().events.clear();
     for _ in 0..5 {

@@ -1,10 +1,9 @@
 //! Changes that need a confirmation: recovery of a lost quorum, and moving data aside.
 
-use operator::controller::Worker;
 use operator::plan::{Stall, Step};
 use serde_json::json;
 
-use crate::fake_kube::FakeKube;
+use crate::fake_kube::{FakeKube, Operator};
 use crate::perturbation::{run_until, with_a_fault_in_any_request};
 use crate::support::cluster::{ended, settled, three};
 
@@ -28,7 +27,7 @@ fn confirm(platform: &FakeKube) -> String {
 }
 
 /// Runs until the operator stalls; false if it does not.
-async fn until_stalled(platform: &FakeKube, operator: &Worker) -> bool {
+async fn until_stalled(platform: &FakeKube, operator: &Operator) -> bool {
     for _ in 0..100 {
         if let Some(Step::Stalled(_)) = platform.round(operator).await {
             return true;

@@ -1,17 +1,16 @@
 //! Changes of `spec.config` that agents apply by a reload.
 
-use operator::controller::Worker;
 use operator::plan::Step;
 use serde_json::{Value, json};
 
-use crate::fake_kube::{BAD_LEVEL, FakeKube};
+use crate::fake_kube::{BAD_LEVEL, FakeKube, Operator};
 use crate::perturbation::{run_until, with_a_fault_in_any_request};
 use crate::support::cluster::{pods, rounds, settled, unprotected};
 use crate::support::rollout::is_rolled_back;
 use crate::support::timeline::Timeline;
 
 /// A steady cluster of three servers and two clients, and its operator.
-async fn steady(config: Value) -> (FakeKube, Worker) {
+async fn steady(config: Value) -> (FakeKube, Operator) {
     let mut spec = unprotected(3);
     spec["clients"] = json!(2);
     spec["config"] = config;
@@ -21,7 +20,12 @@ async fn steady(config: Value) -> (FakeKube, Worker) {
 }
 
 /// Changes the configuration. Returns the settings with this key that the agents then use.
-async fn configure(platform: &FakeKube, operator: &Worker, config: Value, key: &str) -> Vec<Value> {
+async fn configure(
+    platform: &FakeKube,
+    operator: &Operator,
+    config: Value,
+    key: &str,
+) -> Vec<Value> {
     platform.world().change("config", config);
     assert!(platform.settle(operator).await, "{}", platform.why());
     platform.world().used(key)
@@ -221,7 +225,7 @@ async fn node_agent_without_its_mark_loads_it_while_the_cluster_stays_ready() {
 }
 
 /// A steady cluster with one server and a DaemonSet, and its operator.
-async fn with_daemon_set() -> (FakeKube, Worker) {
+async fn with_daemon_set() -> (FakeKube, Operator) {
     let mut spec = unprotected(1);
     spec["clientDaemonSet"] = json!(true);
     let platform = settled(spec).await;

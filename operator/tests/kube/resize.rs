@@ -1,10 +1,9 @@
 //! Changes of `spec.resources`: running servers get them without a restart, where Kubernetes can do that.
 
-use operator::controller::Worker;
 use operator::plan::{Step, Waiting};
 use serde_json::{Value, json};
 
-use crate::fake_kube::{FakeKube, Resizing};
+use crate::fake_kube::{FakeKube, Operator, Resizing};
 use crate::perturbation::{run_until, with_a_fault_in_any_request};
 use crate::support::cluster::{ended, pods, settled, unprotected};
 use crate::support::rollout::is_rolled_out;
@@ -23,11 +22,11 @@ fn after() -> Value {
 }
 
 /// A steady cluster with the resources of [`before`], and its operator.
-async fn steady(servers: usize) -> (FakeKube, Worker) {
+async fn steady(servers: usize) -> (FakeKube, Operator) {
     steady_from(unprotected(servers)).await
 }
 
-async fn steady_from(mut spec: Value) -> (FakeKube, Worker) {
+async fn steady_from(mut spec: Value) -> (FakeKube, Operator) {
     spec["resources"] = before();
     let platform = settled(spec).await;
     let operator = platform.operator();
@@ -48,7 +47,7 @@ fn all_have(platform: &FakeKube, resources: &Value) -> bool {
     })
 }
 
-async fn rounds(platform: &FakeKube, operator: &Worker, count: usize) -> Option<Step> {
+async fn rounds(platform: &FakeKube, operator: &Operator, count: usize) -> Option<Step> {
     let mut last = None;
     for _ in 0..count {
         last = platform.round(operator).await;

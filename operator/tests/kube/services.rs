@@ -1,18 +1,17 @@
 //! Additions of the spec to Services and pods, and their removal when the spec changes.
 
-use operator::controller::Worker;
 use serde_json::{Value, json};
 
-use crate::fake_kube::{FakeKube, PLACE};
+use crate::fake_kube::{FakeKube, Operator, PLACE};
 use crate::support::cluster::{ended, settled, three};
 
 /// Changes a field, and checks that the cluster converges and then causes no more writes.
-async fn change(platform: &FakeKube, operator: &Worker, field: &str, value: Value) {
+async fn change(platform: &FakeKube, operator: &Operator, field: &str, value: Value) {
     platform.world().change(field, value);
     rest(platform, operator).await;
 }
 
-async fn rest(platform: &FakeKube, operator: &Worker) {
+async fn rest(platform: &FakeKube, operator: &Operator) {
     assert!(platform.settle(operator).await, "{}", platform.why());
     platform.round(operator).await;
     platform.world().writes.clear();

@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use k8s_openapi::jiff::Timestamp;
-use operator::controller::Worker;
 
 use super::copies::{Before, Copies};
-use crate::fake_kube::{FakeKube, Reconciled};
+use crate::fake_kube::{FakeKube, Operator, Reconciled};
 use crate::support::cluster::ended;
 
 /// Number of write requests at the end of a log.
@@ -16,7 +15,7 @@ const LOGGED_WRITES: usize = 25;
 pub(crate) struct Runner {
     platform: FakeKube,
     /// While a request of one operator is parked, the other one takes over.
-    operators: [Worker; 2],
+    operators: [Operator; 2],
     start: Timestamp,
     lines: Vec<String>,
     /// The last line about each subject, without digits.
@@ -68,7 +67,7 @@ impl Runner {
     }
 
     /// The operator that [`Runner::round`] runs.
-    pub(crate) fn operator(&self) -> &Worker {
+    pub(crate) fn operator(&self) -> &Operator {
         &self.operators[0]
     }
 
