@@ -131,18 +131,29 @@ impl Selector {
     /// The selector of a request. Without one, every object matches.
     pub(super) fn of(query: &str) -> Self {
         let selector = parameter(query, "labelSelector").unwrap_or_default();
-        let mut terms: Vec<Term> = Vec::new();
-        for part in selector.split(',').filter(|part| !part.is_empty()) {
-            let part = part.trim_end_matches(')');
-            match part.split_once('=').or_else(|| part.split_once(" in (")) {
-                Some((key, value)) => terms.push(Term {
-                    key: key.trim_end_matches('!').to_owned(),
-                    values: vec![value.to_owned()],
-                    is_negated: key.ends_with('!'),
-                }),
+        let mut parts = selector.split(',').filter(|part| !part.is_empty());
+        let mut terms = Vec::new();
+        while let Some(part) = parts.next() {
+            let (key, values) = if let Some((key, first)) = part.split_once(" in (") {
                 // A comma in parentheses separates values.
-                None => terms.last_mut().unwrap().values.push(part.to_owned()),
-            }
+                let mut values = vec![first];
+                while !values[values.len() - 1].ends_with(')') {
+                    values.push(parts.next().unwrap());
+                }
+                (key, values)
+            } else if let Some((key, value)) = part.split_once('=') {
+                (key, vec![value])
+            } else {
+                // Other terms, such as a key without a value, match nothing.
+                (part, Vec::new())
+            };
+
+            let values = values.iter().map(|value| value.trim_end_matches(')'));
+            terms.push(Term {
+                key: key.trim_end_matches('!').to_owned(),
+                values: values.map(str::to_owned).collect(),
+                is_negated: key.ends_with('!'),
+            });
         }
         Selector(terms)
     }
