@@ -6,6 +6,8 @@ pub mod crd;
 pub mod k8s;
 pub mod names;
 pub mod readiness;
+#[doc(hidden)]
+pub mod shared_instances;
 pub mod watch;
 
 /// The parts of the agent's crates that need no network, clock or random source. Pure planning crates import them from here, so

@@ -21,7 +21,7 @@ where
 {
     let mut object = serde_json::to_value(object)?;
     // Try a plain parse first. Generating the schema is slow, and usually the resource has no unknown fields.
-    if let Ok(resource) = K::deserialize(&object) {
+    if let Ok(resource) = serde_json::from_value(object.clone()) {
         return Ok(resource);
     }
     for version in K::crd().spec.versions {

@@ -2,7 +2,6 @@
 //! policies, the DaemonSet and the sizes of the volumes.
 
 use k8s_openapi::api::core::v1::Service;
-use serde::Deserialize as _;
 
 use super::{Context, Draft, Purpose, Task, claims, config_files, node_agents, secrets, services};
 use crate::diff::holds;
@@ -220,7 +219,10 @@ fn converge_service(
     service: &Service,
 ) -> Result<Vec<Write>, Error> {
     match find(context, live, Kind::Service, service.name())? {
-        Some(found) => services::converge(context, &Service::deserialize(&found.value)?, service),
+        Some(found) => {
+            let live: Service = serde_json::from_value(found.value.clone())?;
+            services::converge(context, &live, service)
+        }
         None => Ok(vec![context.apply(service, None)]),
     }
 }
