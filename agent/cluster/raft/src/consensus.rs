@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::type_config::alias::{InstantOf, WatchReceiverOf};
 use openraft::{Config, Instant as _, Raft, ServerState, SnapshotPolicy};
@@ -194,7 +195,23 @@ pub struct Consensus {
 
 impl Consensus {
     /// Opens the data in `folder` (`DATA/raft`) and starts Raft. Does not form a cluster.
-    pub async fn start(
+    ///
+    /// The future is boxed so that openraft is compiled in this crate, and not again in each crate that awaits the future.
+    pub fn start<'a>(
+        env: &'a Env,
+        folder: &'a Path,
+        options: Options,
+        addresses: AddressBook,
+        versions: Arc<Versions>,
+        shared: Arc<SharedStore>,
+        metrics: Arc<Metrics>,
+    ) -> BoxFuture<'a, Result<Self, StartError>> {
+        Box::pin(Self::start_unboxed(
+            env, folder, options, addresses, versions, shared, metrics,
+        ))
+    }
+
+    async fn start_unboxed(
         env: &Env,
         folder: &Path,
         options: Options,

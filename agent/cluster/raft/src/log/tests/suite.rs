@@ -86,36 +86,38 @@ fn small_options() -> Options {
     }
 }
 
-struct InMemory;
-
-impl StoreBuilder<TypeConfig, LogStore, Machine> for InMemory {
-    async fn build(&self) -> Result<((), LogStore, Machine), StorageError<TypeConfig>> {
-        let store = open(&MemoryDisk::new(), &small_options()).unwrap();
-        Ok(((), store, Machine::default()))
-    }
+/// The disk of the log store. One type for both, so that the suite is compiled only once.
+enum On {
+    MemoryDisk,
+    RealDisk,
 }
 
-struct OnDisk;
-
-impl StoreBuilder<TypeConfig, LogStore, Machine, TempDir> for OnDisk {
-    async fn build(&self) -> Result<(TempDir, LogStore, Machine), StorageError<TypeConfig>> {
-        let folder = tempfile::tempdir().unwrap();
-        let store = LogStore::open(
-            Arc::new(RealDisk),
-            &folder.path().join("wal"),
-            small_options(),
-        );
-        Ok((folder, store.unwrap(), Machine::default()))
+impl StoreBuilder<TypeConfig, LogStore, Machine, Option<TempDir>> for On {
+    async fn build(
+        &self,
+    ) -> Result<(Option<TempDir>, LogStore, Machine), StorageError<TypeConfig>> {
+        match self {
+            Self::MemoryDisk => {
+                let store = open(&MemoryDisk::new(), &small_options());
+                Ok((None, store.unwrap(), Machine::default()))
+            }
+            Self::RealDisk => {
+                let folder = tempfile::tempdir().unwrap();
+                let path = folder.path().join("wal");
+                let store = LogStore::open(Arc::new(RealDisk), &path, small_options());
+                Ok((Some(folder), store.unwrap(), Machine::default()))
+            }
+        }
     }
 }
 
 #[test]
 fn openraft_suite_passes_in_memory() {
-    run(Suite::test_all(InMemory)).unwrap();
+    run(Suite::test_all(On::MemoryDisk)).unwrap();
 }
 
 #[test]
 #[ignore = "make test-e2e"]
 fn openraft_suite_passes_on_a_real_disk() {
-    run(Suite::test_all(OnDisk)).unwrap();
+    run(Suite::test_all(On::RealDisk)).unwrap();
 }
