@@ -143,7 +143,7 @@ impl<K: Ord + Clone + Send + 'static, V: Send + Sync + 'static> BoundedCache<K, 
         if !std::mem::replace(&mut slots.is_swept, true) {
             slots.read_memory_limit();
             let sweep = Self::sweep_until_empty(Arc::downgrade(&self.0));
-            agent_env::for_all_requests(|| tokio::spawn(sweep));
+            agent_env::for_all_requests(|| agent_env::spawn(sweep));
         }
     }
 

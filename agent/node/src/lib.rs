@@ -270,7 +270,7 @@ impl Node {
     }
 
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.abort_on_shutdown(tokio::spawn(task));
+        self.abort_on_shutdown(agent_env::spawn(task));
     }
 
     /// Spawns a timing-sensitive task.

@@ -111,7 +111,7 @@ impl Bound {
     pub(super) async fn refuse_as_damaged(&mut self) -> Infallible {
         let answer = join_all(self.http.iter_mut().map(async |listener| {
             while let Ok((stream, _)) = listener.accept().await {
-                tokio::spawn(refuse(stream, DAMAGED_RESPONSE));
+                agent_env::spawn(refuse(stream, DAMAGED_RESPONSE));
             }
         }));
         let others = [&mut self.https, &mut self.grpc, &mut self.grpc_tls];
@@ -136,7 +136,7 @@ impl Bound {
         let push = (!config.telemetry.sinks.is_empty()).then(|| {
             let node = node.clone();
             let gauges = move || [node.gauges(), http::process_gauges()].concat();
-            tokio::spawn(Arc::clone(&metrics).push(Arc::clone(&env.net), gauges))
+            agent_env::spawn(Arc::clone(&metrics).push(Arc::clone(&env.net), gauges))
         });
 
         let dns = dns::Server::new(
@@ -157,8 +157,8 @@ impl Bound {
         });
 
         reloader.attach_dns(Arc::clone(&dns));
-        let dns = tokio::spawn(dns.run(self.dns));
-        let members = tokio::spawn(
+        let dns = agent_env::spawn(dns.run(self.dns));
+        let members = agent_env::spawn(
             node.membership()
                 .clone()
                 .count_members(Arc::clone(&metrics)),
@@ -186,13 +186,13 @@ impl Bound {
             Box::new(https) as Box<dyn Listener>
         });
         let listeners = self.http.into_iter().chain(secured).chain([own_listener]);
-        let listeners = tokio::spawn(Arc::clone(&server).run(listeners.collect()));
+        let listeners = agent_env::spawn(Arc::clone(&server).run(listeners.collect()));
 
         Api {
             shutdown,
             http: server,
             listeners,
-            grpc: tokio::spawn(OptionFuture::from(grpc).map(drop)),
+            grpc: agent_env::spawn(OptionFuture::from(grpc).map(drop)),
             dns,
             members,
             push,

@@ -17,14 +17,14 @@ const INTERVAL: Duration = Duration::from_secs(2);
 /// Records the current fingerprint of the files. The returned function starts a task that polls them until its handle is dropped.
 pub(super) fn prepare(reloader: Reloader) -> impl FnOnce() -> AbortOnDropHandle<()> {
     let changes = Changes::since(fingerprint(&reloader));
-    move || AbortOnDropHandle::new(tokio::spawn(watch(reloader, changes)))
+    move || AbortOnDropHandle::new(agent_env::spawn(watch(reloader, changes)))
 }
 
 async fn watch(reloader: Reloader, mut changes: Changes) {
     loop {
         tokio::time::sleep(INTERVAL).await;
         let reader = reloader.clone();
-        let read = tokio::task::spawn_blocking(move || fingerprint(&reader)).await;
+        let read = agent_env::on_blocking_thread(move || fingerprint(&reader)).await;
         if read.is_ok_and(|fingerprint| changes.is_due(fingerprint)) {
             tracing::info!(target: "agent", "Configuration files or TLS files have changed");
             reloader.reload_in_background().await;

@@ -165,7 +165,7 @@ impl Reloader {
     /// Runs [`Reloader::reload`] on a blocking thread, because it reads files. Errors are only logged.
     pub(super) async fn reload_in_background(&self) {
         let reloader = self.clone();
-        let _ = tokio::task::spawn_blocking(move || reloader.reload().is_ok()).await;
+        let _ = agent_env::on_blocking_thread(move || reloader.reload().is_ok()).await;
     }
 
     fn load_and_apply(&self) -> Result<(), Error> {

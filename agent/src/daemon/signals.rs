@@ -79,7 +79,7 @@ pub(super) fn catch_nonfatal(runtime: &Handle) -> std::io::Result<unix::Signal> 
     let _entered = runtime.enter();
     for kind in [SignalKind::user_defined1(), SignalKind::user_defined2()] {
         let mut stream = signal(kind)?;
-        tokio::spawn(async move {
+        agent_env::spawn(async move {
             while stream.recv().await.is_some() {
                 // Consul prints its metrics on SIGUSR1.
                 tracing::warn!(target: "agent", "SIGUSR1 and SIGUSR2 have no effect: read metrics from /v1/agent/metrics");
@@ -101,7 +101,7 @@ pub(super) fn listen(shutdown_delay: Duration) -> std::io::Result<mpsc::Receiver
     ] {
         let mut stream = signal(kind)?;
         let sender = sender.clone();
-        tokio::spawn(async move {
+        agent_env::spawn(async move {
             let is_delayed = meaning == Signal::Terminate && !shutdown_delay.is_zero();
             let mut delay = is_delayed.then_some(shutdown_delay);
             while stream.recv().await.is_some() {

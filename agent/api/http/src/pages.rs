@@ -234,7 +234,7 @@ pub(super) fn respond<'a>(context: &'a Context, request: &Request) -> BoxFuture<
         let file = match settings.ui.dir.clone() {
             None => find(None, &name, &data),
             Some(dir) => {
-                let found = tokio::task::spawn_blocking(move || find(Some(&dir), &name, &data));
+                let found = agent_env::on_blocking_thread(move || find(Some(&dir), &name, &data));
                 let found = found.await;
                 found.unwrap_or_else(|error| Err(Error::internal(error.to_string())))
             }

@@ -25,6 +25,7 @@ mod retrying_listener;
 mod shortage;
 mod sockets;
 pub mod startup;
+mod tasks;
 mod threads;
 mod unfinished_file;
 
@@ -47,6 +48,7 @@ pub use net::RealNet;
 pub use retrying_listener::RetryingListener;
 pub use shortage::{Shortage, ShortageError};
 pub use sockets::listen_tcp;
+pub use tasks::{on_blocking_thread, spawn};
 pub use threads::{
     EventLoop, Pooled, RunState, RuntimeThread, ThreadId, ThreadState, Threads, ThreadsGuard,
     expect_burst, for_all_requests, is_timers_thread, leave_pool, main_runtime, move_to_pool,

@@ -14,6 +14,7 @@ use std::io;
 use std::num::NonZeroUsize;
 use std::sync::{Arc, Weak};
 
+use futures::FutureExt as _;
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
@@ -123,8 +124,8 @@ impl Threads {
         task: impl Future<Output = T> + Send + 'static,
     ) -> JoinHandle<T> {
         match &self.0 {
-            Some(shared) => shared.timers.handle.spawn(task),
-            None => tokio::spawn(task),
+            Some(shared) => shared.timers.handle.spawn(task.boxed()),
+            None => crate::spawn(task),
         }
     }
 

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
 use foca::{Incarnation, OwnedNotification, Timer, TimerToken};
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, FutureExt as _};
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use tokio::sync::{mpsc, oneshot};
@@ -349,6 +349,11 @@ impl Driver {
         if let Some(reply) = stopped {
             let _ = reply.send(());
         }
+    }
+
+    /// Spawns a task that ends with the driver. Boxed, so that all tasks share one copy of tokio's generic code.
+    fn spawn(&mut self, task: impl Future<Output = ()> + Send + 'static) {
+        self.tasks.spawn(task.boxed());
     }
 
     /// The main loop. Returns the channel that must be notified when the driver has stopped.

@@ -265,7 +265,7 @@ impl Sealer {
         }
         let sealer = Arc::clone(self);
         let op = op.clone();
-        let changed = tokio::task::spawn_blocking(move || sealer.change(&op)).await;
+        let changed = agent_env::on_blocking_thread(move || sealer.change(&op)).await;
         changed.map_err(KeyringError::Interrupted)?
     }
 

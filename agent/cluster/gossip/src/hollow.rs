@@ -82,9 +82,9 @@ impl HollowPool {
             runtime: Handle::current(),
             members: Mutex::default(),
         }));
-        tokio::spawn(pool.clone().serve_streams(requests));
+        agent_env::spawn(pool.clone().serve_streams(requests));
         let socket = socket.expect("a started driver has links");
-        tokio::spawn(datagrams::run(pool.clone(), socket, relayed));
+        agent_env::spawn(datagrams::run(pool.clone(), socket, relayed));
         Ok(pool)
     }
 
@@ -189,7 +189,7 @@ impl HollowPool {
             reply,
         };
         let hub = self.hub().clone();
-        tokio::spawn(async move { hub.ask(answer).await });
+        agent_env::spawn(async move { hub.ask(answer).await });
     }
 
     /// A message of a member with its own entry.
@@ -211,7 +211,7 @@ impl HollowPool {
                 reply,
             } = command
             {
-                tokio::spawn(self.clone().answer(kind, request, reply));
+                agent_env::spawn(self.clone().answer(kind, request, reply));
             }
         }
     }

@@ -219,7 +219,7 @@ impl Writer {
         if self.disk.wants_threads() {
             let disk = Arc::clone(&self.disk);
             let path = Arc::clone(&self.path);
-            tokio::task::spawn_blocking(move || write_atomic(&*disk, &path, &content))
+            agent_env::on_blocking_thread(move || write_atomic(&*disk, &path, &content))
                 .await
                 .map_err(io::Error::other)??;
         } else {

@@ -118,7 +118,7 @@ pub(crate) async fn start_through(
         requests_in,
         served: Box::pin(served),
     });
-    tokio::spawn(driver.run());
+    agent_env::spawn(driver.run());
 
     Ok(Gossip {
         commands,

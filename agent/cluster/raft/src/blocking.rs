@@ -11,7 +11,7 @@ pub async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<T> {
     if threads {
-        tokio::task::spawn_blocking(work)
+        agent_env::on_blocking_thread(work)
             .await
             .map_err(io::Error::other)
     } else {

@@ -334,17 +334,17 @@ impl Consensus {
 
         let (role_changes, roles) = watch::channel(());
         let tasks = [
-            tokio::spawn(supervisor.clone().run(abstains_until)),
-            tokio::spawn(compaction),
-            tokio::spawn(election::follow_roles(
+            agent_env::spawn(supervisor.clone().run(abstains_until)),
+            agent_env::spawn(compaction),
+            agent_env::spawn(election::follow_roles(
                 raft.clone(),
                 network.clone(),
                 role_changes,
             )),
-            tokio::spawn(epochs.keep_saved(unsaved)),
-            tokio::spawn(greeter.clone().run()),
-            tokio::spawn(greeter.clone().call_roll()),
-            tokio::spawn(scrubber.run()),
+            agent_env::spawn(epochs.keep_saved(unsaved)),
+            agent_env::spawn(greeter.clone().run()),
+            agent_env::spawn(greeter.clone().call_roll()),
+            agent_env::spawn(scrubber.run()),
         ];
         let direct = DirectConfirmation::new(
             &raft,

@@ -35,7 +35,7 @@ impl AsyncRuntime for TokioRuntime {
         F: Future + Send + 'static,
         F::Output: Send + 'static,
     {
-        tokio::spawn(future)
+        agent_env::spawn(future)
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {

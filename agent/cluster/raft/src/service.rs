@@ -232,7 +232,7 @@ impl Service {
         let mut disk_space = self.disk_space.clone();
         let has_ended = CancellationToken::new();
         let reading = has_ended.clone().drop_guard();
-        let reader = AbortOnDropHandle::new(tokio::spawn(async move {
+        let reader = AbortOnDropHandle::new(agent_env::spawn(async move {
             let _reading = reading;
             let mut read = BufReader::with_capacity(APPEND_BUFFER, read);
             while let Some(frame) = read_frame(&mut read)

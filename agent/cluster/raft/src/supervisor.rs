@@ -203,6 +203,6 @@ impl Supervisor {
         };
         // The response waits for the disk. An error means that Raft has stopped, which is reported elsewhere.
         let raft = self.raft.clone();
-        tokio::spawn(async move { raft.vote(request).await.is_ok() });
+        agent_env::spawn(async move { raft.vote(request).await.is_ok() });
     }
 }

@@ -29,5 +29,5 @@ pub use storage::{Policy, SaveError, Storage};
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Error> + Send + 'static,
 ) -> Result<T, Error> {
-    tokio::task::spawn_blocking(work).await?
+    agent_env::on_blocking_thread(work).await?
 }

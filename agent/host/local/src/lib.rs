@@ -248,9 +248,9 @@ impl Local {
     /// Starts the tasks that sync the catalog, store changes and handle timeouts.
     pub fn start(&self, servers: Arc<dyn Servers>) {
         self.inner.servers.send_replace(Some(servers.clone()));
-        let aliases = tokio::spawn(alias::resolve_tokens(self.clone(), servers.clone()));
-        let anti_entropy = tokio::spawn(anti_entropy::run(self.clone(), servers));
-        let store = tokio::spawn(store::run(self.clone()));
+        let aliases = agent_env::spawn(alias::resolve_tokens(self.clone(), servers.clone()));
+        let anti_entropy = agent_env::spawn(anti_entropy::run(self.clone(), servers));
+        let store = agent_env::spawn(store::run(self.clone()));
         let timers = self
             .inner
             .env

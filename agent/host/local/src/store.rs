@@ -74,7 +74,7 @@ impl Local {
             return work(self);
         }
         let local = self.clone();
-        match tokio::task::spawn_blocking(move || work(&local)).await {
+        match agent_env::on_blocking_thread(move || work(&local)).await {
             Ok(done) => done,
             Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
             // The runtime is shutting down, and drops this task, too.

@@ -179,7 +179,7 @@ impl LeadershipState {
         // Subscribe before the member list is read, or a change in between would be lost.
         let events = duties.gossip.events();
         let (report, failed) = mpsc::unbounded_channel();
-        let probes = tokio::spawn(duties.gossip.clone().probe_missing_members(report));
+        let probes = agent_env::spawn(duties.gossip.clone().probe_missing_members(report));
         Self {
             next_task: 0,
             backoff: Backoff::default(),
@@ -358,7 +358,7 @@ impl Duties {
         let consensus = self.consensus.clone();
         let timings = self.timings.clone();
         let started = Instant::now();
-        AbortOnDropHandle::new(tokio::spawn(async move {
+        AbortOnDropHandle::new(agent_env::spawn(async move {
             if consensus.linearize(false).await.is_ok() {
                 timings.record(Work::Barrier, started);
             }

@@ -98,7 +98,7 @@ impl Router {
                 pool: self.rpc_pool.clone(),
                 router: Arc::downgrade(self),
             };
-            for_all_requests(|| tokio::spawn(pinger.run()));
+            for_all_requests(|| agent_env::spawn(pinger.run()));
             monitor
         });
 

@@ -84,7 +84,7 @@ impl HeldSnapshots {
             },
         );
         let all = self.clone();
-        tokio::spawn(async move {
+        agent_env::spawn(async move {
             while let Some(expiry) = all.expiry(id).filter(|expiry| *expiry > Instant::now()) {
                 sleep_until(expiry).await;
             }

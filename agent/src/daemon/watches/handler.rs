@@ -110,7 +110,7 @@ pub(super) async fn run_command(
     let mut child = command.kill_on_drop(true).stdin(Stdio::piped()).spawn()?;
     if let Some(mut stdin) = child.stdin.take() {
         // Write from a separate task, because the command may never read.
-        tokio::spawn(async move { drop(stdin.write_all(input.as_bytes()).await) });
+        agent_env::spawn(async move { drop(stdin.write_all(input.as_bytes()).await) });
     }
 
     tokio::select! {

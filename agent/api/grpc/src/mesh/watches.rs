@@ -147,7 +147,7 @@ impl Watches {
                         reader_left: Notify::new(),
                     });
                     let task = self.node.env().threads.pooled(watch.clone().run());
-                    (watch, AbortOnDropHandle::new(tokio::spawn(task)))
+                    (watch, AbortOnDropHandle::new(agent_env::spawn(task)))
                 });
         watch
             .state

@@ -73,7 +73,7 @@ impl LimitedListener {
         if self.protocol == Protocol::Http
             && let Some(permit) = self.descriptors.take(DescriptorUse::Refusal)
         {
-            tokio::spawn(refuse(stream, HTTP_REFUSAL).map(|()| drop(permit)));
+            crate::spawn(refuse(stream, HTTP_REFUSAL).map(|()| drop(permit)));
         }
         None
     }
@@ -167,7 +167,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn refusal_is_sent_after_the_request_arrives() {
         let (mut client, server) = tokio::io::duplex(1024);
-        tokio::spawn(refuse(Box::new(server), HTTP_REFUSAL));
+        crate::spawn(refuse(Box::new(server), HTTP_REFUSAL));
         let early = tokio::time::timeout(REQUEST_WAIT_MAX / 2, client.read_u8()).await;
         assert!(early.is_err(), "{early:?}");
         client.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();

@@ -1,6 +1,5 @@
 use std::sync::mpsc;
 
-use futures::FutureExt as _;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::sync::oneshot;

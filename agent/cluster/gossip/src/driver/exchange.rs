@@ -438,7 +438,7 @@ impl Driver {
         let env = self.env.clone();
         let requests = self.requests_in.clone();
         let shared = Arc::clone(&self.shared);
-        self.tasks.spawn(async move {
+        self.spawn(async move {
             let result = sync::exchange(&env, &shared, addr, kind, &request).await;
             let _ = requests.send(Command::Exchanged { purpose, result }).await;
         });

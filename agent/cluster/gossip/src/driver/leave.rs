@@ -45,7 +45,7 @@ impl Driver {
 
     fn reply_when_notified(&mut self, reply: oneshot::Sender<()>) {
         let notified = self.notify_members(ANNOUNCE_LIMIT);
-        self.tasks.spawn(async move {
+        self.spawn(async move {
             notified.await;
             let _ = reply.send(());
         });
@@ -63,7 +63,7 @@ impl Driver {
         self.gossip();
         let notified = self.notify_members(LEAVE_LIMIT);
         let requests = self.requests_in.clone();
-        self.tasks.spawn(async move {
+        self.spawn(async move {
             notified.await;
             let _ = requests.send(Command::Depart { reply }).await;
         });
@@ -78,7 +78,7 @@ impl Driver {
         let number = self.snapshots;
         let snapshot = self.snapshot();
         let writer = self.writer.clone();
-        self.tasks.spawn(async move {
+        self.spawn(async move {
             if let Err(e) = writer.write(number, &snapshot).await {
                 tracing::error!(target: "serf", "cannot write the gossip snapshot: error={e}");
             }
@@ -155,7 +155,7 @@ impl Driver {
         let snapshot = self.snapshot();
         let writer = self.writer.clone();
         let requests = self.requests_in.clone();
-        self.tasks.spawn(async move {
+        self.spawn(async move {
             let result = writer.write(number, &snapshot).await;
             let _ = requests.send(Command::SnapshotWritten(result)).await;
         });

@@ -80,7 +80,7 @@ impl Driver {
         let settings = Arc::clone(&self.settings);
         let sealer = self.shared.sealer.clone();
         let requests = self.requests_in.clone();
-        self.tasks.spawn(async move {
+        self.spawn(async move {
             let prober = &Prober {
                 env: &env,
                 sealer: sealer.as_deref(),

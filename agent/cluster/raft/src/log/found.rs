@@ -125,7 +125,7 @@ impl FoundLog {
                 .map_err(|source| Error::StartWriter { source })?;
             Some(handle)
         } else {
-            tokio::spawn(writer.run());
+            agent_env::spawn(writer.run());
             None
         };
         Ok(LogStore {

@@ -85,17 +85,17 @@ impl Net for FakeNet {
             let (near, mut far) = tokio::io::duplex(1024);
             match self.server {
                 Server::Silent => {
-                    tokio::spawn(ignore(far));
+                    agent_env::spawn(ignore(far));
                 }
                 Server::Down => return Err(io::ErrorKind::ConnectionRefused.into()),
                 Server::Refusing => {
-                    tokio::spawn(async move { far.read_exact(&mut [0; 5]).await });
+                    agent_env::spawn(async move { far.read_exact(&mut [0; 5]).await });
                 }
                 Server::Admitting => {
-                    tokio::spawn(admit(far));
+                    agent_env::spawn(admit(far));
                 }
                 Server::Speaking(versions) => {
-                    tokio::spawn(accept(Box::new(far), versions, Some(CLUSTER)));
+                    agent_env::spawn(accept(Box::new(far), versions, Some(CLUSTER)));
                 }
             }
             Ok(Box::new(near) as BoxStream)

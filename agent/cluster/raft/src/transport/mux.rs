@@ -122,10 +122,10 @@ impl Caller {
         let (read, write) = tokio::io::split(stream);
         let (queue, outgoing) = mpsc::channel(QUEUE);
         let waiters: Waiters = Arc::new(Mutex::new(Some(BTreeMap::new())));
-        let writer = tokio::spawn(write_loop(write, outgoing));
+        let writer = agent_env::spawn(write_loop(write, outgoing));
         let progress = Arc::new(AtomicU64::new(0));
         let responses = read_responses(read, waiters.clone(), progress.clone(), replaced.clone());
-        let reader = tokio::spawn(responses);
+        let reader = agent_env::spawn(responses);
         Ok(Self {
             address,
             version,
@@ -360,7 +360,7 @@ pub async fn serve<H: Handler>(
     let Negotiated { stream, version } = connection;
     let (read, write) = tokio::io::split(stream);
     let (queue, outgoing) = mpsc::channel(QUEUE);
-    let writer = AbortOnDropHandle::new(tokio::spawn(write_loop(write, outgoing)));
+    let writer = AbortOnDropHandle::new(agent_env::spawn(write_loop(write, outgoing)));
     let mut tasks = JoinSet::new();
     let replaced = async {
         outdated.await;
@@ -558,7 +558,7 @@ mod tests {
     #[tokio::test]
     async fn request_after_its_deadline_is_not_processed() {
         let (mut near, far) = tokio::io::duplex(1024);
-        let serving = tokio::spawn(serve(connection(far), Arc::new(Echo), pending()));
+        let serving = agent_env::spawn(serve(connection(far), Arc::new(Echo), pending()));
         write_frame(&mut near, &[&request(1, 0, b"late")])
             .await
             .unwrap();
@@ -575,7 +575,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn server_reports_that_a_slow_request_is_still_arriving() {
         let (mut near, far) = tokio::io::duplex(1024);
-        tokio::spawn(serve(connection(far), Arc::new(Echo), pending()));
+        agent_env::spawn(serve(connection(far), Arc::new(Echo), pending()));
         let mut bytes = Vec::new();
         let sent = request(1, 60_000, b"slow");
         write_frame(&mut bytes, &[&sent]).await.unwrap();
@@ -592,7 +592,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn connection_is_closed_if_the_caller_does_not_read_its_responses() {
         let (mut near, far) = tokio::io::duplex(1024);
-        let serving = tokio::spawn(serve(connection(far), Arc::new(Echo), pending()));
+        let serving = agent_env::spawn(serve(connection(far), Arc::new(Echo), pending()));
         write_frame(&mut near, &[&request(1, 60_000, &[0; 4096])])
             .await
             .unwrap();
@@ -603,7 +603,7 @@ mod tests {
     #[tokio::test]
     async fn protocol_violation_ends_the_connection() {
         let (mut near, far) = tokio::io::duplex(1024);
-        let serving = tokio::spawn(serve(connection(far), Arc::new(Echo), pending()));
+        let serving = agent_env::spawn(serve(connection(far), Arc::new(Echo), pending()));
         write_frame(&mut near, &[&request(1, 60_000, b"nonsense")])
             .await
             .unwrap();
@@ -614,7 +614,7 @@ mod tests {
     #[tokio::test]
     async fn request_that_is_too_short_ends_the_connection() {
         let (mut near, far) = tokio::io::duplex(1024);
-        let serving = tokio::spawn(serve(connection(far), Arc::new(Echo), pending()));
+        let serving = agent_env::spawn(serve(connection(far), Arc::new(Echo), pending()));
         write_frame(&mut near, &[&[0; REQUEST_HEAD - 1]])
             .await
             .unwrap();
@@ -626,7 +626,7 @@ mod tests {
         let (mut near, far) = tokio::io::duplex(1024);
         let started = Instant::now();
         let serving = serve(connection(far), Arc::new(Echo), ready(()));
-        let serving = tokio::spawn(serving);
+        let serving = agent_env::spawn(serving);
         let mut asked = read_frame(&mut near).await.unwrap().unwrap();
         assert_eq!(asked.get_u64_le(), REPLACE);
         write_frame(&mut near, &[&request(1, 60_000, b"last")])
@@ -662,7 +662,7 @@ mod tests {
     async fn ping_is_answered_without_the_handler() {
         let (mut near, far) = tokio::io::duplex(1024);
         let handler = Arc::new(Endless(watch::Sender::new(0)));
-        tokio::spawn(serve(connection(far), handler, pending()));
+        agent_env::spawn(serve(connection(far), handler, pending()));
         let mut ping = request(7, 60_000, b"");
         ping[8] = PING_METHOD;
         write_frame(&mut near, &[&ping]).await.unwrap();

@@ -219,7 +219,7 @@ impl Pool {
         if silent.is_empty() {
             return;
         }
-        tokio::spawn(async move {
+        agent_env::spawn(async move {
             sleep(LAST_RESPONSE_TIME).await;
             for caller in silent
                 .iter()
@@ -279,7 +279,7 @@ impl Pool {
         let retired = self.retired.lock();
         let of_server = retired.iter().filter(|(server, _)| *server == address);
         for connection in of_server.filter_map(|(_, connection)| connection.upgrade()) {
-            tokio::spawn(async move {
+            agent_env::spawn(async move {
                 if let Some(caller) = connection.caller.get() {
                     caller.end_if_silent(LAST_RESPONSE_TIME).await;
                 }

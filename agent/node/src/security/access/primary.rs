@@ -373,7 +373,7 @@ impl Route<'_> {
             // Fetch in a separate task, because the request that starts it may be cancelled.
             let router = self.router.clone();
             let scope = self.scope.clone();
-            let task = tokio::spawn(async move {
+            let task = agent_env::spawn(async move {
                 let route = router.route(&scope);
                 let fetched = route.unless_primary_is_new(route.ask_primary_for_token().await);
                 let Some((tokens, secret)) = route.primary_tokens() else {
@@ -384,7 +384,7 @@ impl Route<'_> {
                 if is_extended {
                     let ttl = tokens.ttl;
                     let confirm = async move { router.route(&scope).confirm_primary_token().await };
-                    tokio::spawn(tokio::time::timeout(ttl, confirm));
+                    agent_env::spawn(tokio::time::timeout(ttl, confirm));
                 }
             });
             // The task fails only at shutdown.

@@ -171,7 +171,7 @@ impl TokenResolver {
         let secret = secret.clone();
         let router = route.router.clone();
         let agent = route.scope.with_caller(Caller::Agent);
-        let refresh = tokio::spawn(async move {
+        let refresh = agent_env::spawn(async move {
             let route = router.route(&agent);
             let request = call::TokenRules {
                 secret: Secret(secret.to_string()),
@@ -327,7 +327,7 @@ impl TokenResolver {
             }
         };
         let time_max = self.config.acl.token_ttl + REFRESH_TIME_MAX;
-        tokio::spawn(tokio::time::timeout(time_max, refresh));
+        agent_env::spawn(tokio::time::timeout(time_max, refresh));
     }
 
     async fn fetch_token_rules(
