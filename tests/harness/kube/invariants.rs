@@ -2,12 +2,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use serde_json::Value;
 
 use super::watch::Event;
 use super::{Kube, POLL, Resource, Watch};
+
+/// Interval at which a server with a known cluster id is asked again while its pod does not change.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Checks during a test that these rules are never broken:
 ///
@@ -29,6 +33,8 @@ struct Observed {
     flagged_uids: BTreeSet<String>,
     second_voter: bool,
     clusters: BTreeSet<String>,
+    /// When each server last reported a cluster id, unless its pod has changed since.
+    identified: BTreeMap<String, Instant>,
     broken: Vec<String>,
 }
 
@@ -123,6 +129,7 @@ impl Observed {
         if !name.starts_with(prefix) {
             return;
         }
+        self.identified.remove(name);
 
         let uid = pod["metadata"]["uid"]
             .as_str()
@@ -152,6 +159,16 @@ impl Observed {
         }
     }
 
+    /// The servers to ask now: all until a second voter is seen, and then those whose cluster id may have changed.
+    fn due_servers(&self) -> Vec<String> {
+        let is_known = |name: &String| {
+            let reported = self.identified.get(name);
+            self.second_voter && reported.is_some_and(|at| at.elapsed() < RECHECK_INTERVAL)
+        };
+        let names = self.pods.values().map(|(name, _)| name);
+        names.filter(|name| !is_known(name)).cloned().collect()
+    }
+
     fn flagged_now(&self) -> Vec<String> {
         let flagged = self.pods.values().filter(|(_, flagged)| *flagged);
         flagged.map(|(name, _)| name.clone()).collect()
@@ -174,36 +191,26 @@ fn has_bootstrap_flag(pod: &Value) -> bool {
 }
 
 fn poll_servers(kube: &Kube, namespace: &str, observed: &Mutex<Observed>) {
-    let names: Vec<String> = {
-        let observed = observed.lock();
-        observed
-            .pods
-            .values()
-            .map(|(name, _)| name.clone())
-            .collect()
-    };
+    let names = observed.lock().due_servers();
 
     for name in names {
         let Ok(own) = kube.poll_agent(namespace, &name, "/v1/agent/self") else {
             continue;
         };
-        let configuration =
-            kube.poll_agent(namespace, &name, "/v1/operator/raft/configuration?stale");
-        let voters = configuration.map_or(0, |configuration| {
-            let servers = configuration["Servers"].as_array();
-            let voters = servers.into_iter().flatten().filter(|s| s["Voter"] == true);
-            voters.count()
-        });
+        let knows_second_voter = observed.lock().second_voter;
+        let second_voter = knows_second_voter || count_voters(kube, namespace, &name) >= 2;
 
         let mut observed = observed.lock();
-        observed.second_voter |= voters >= 2;
+        observed.second_voter = second_voter;
         let cluster = own["Stats"]["consul"]["cluster_id"]
             .as_str()
             .unwrap_or_default();
-        if !cluster.is_empty()
-            && observed.clusters.insert(cluster.to_owned())
-            && observed.clusters.len() > 1
-        {
+        if cluster.is_empty() {
+            continue;
+        }
+
+        observed.identified.insert(name.clone(), Instant::now());
+        if observed.clusters.insert(cluster.to_owned()) && observed.clusters.len() > 1 {
             let all = observed.clusters.clone();
             observed.broken.push(format!(
                 "{name} belongs to another cluster; seen so far: {all:?}"
@@ -212,10 +219,16 @@ fn poll_servers(kube: &Kube, namespace: &str, observed: &Mutex<Observed>) {
     }
 }
 
+fn count_voters(kube: &Kube, namespace: &str, pod: &str) -> usize {
+    let configuration = kube.poll_agent(namespace, pod, "/v1/operator/raft/configuration?stale");
+    configuration.map_or(0, |configuration| {
+        let servers = configuration["Servers"].as_array().into_iter().flatten();
+        servers.filter(|server| server["Voter"] == true).count()
+    })
+}
+
 #[cfg(test)]
 mod tests {
-    use std::time::Instant;
-
     use serde_json::json;
 
     use super::*;
