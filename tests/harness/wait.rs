@@ -9,8 +9,11 @@ use rand::{Rng as _, SeedableRng as _};
 /// machine.
 pub const DEADLINE: Duration = Duration::from_secs(120);
 
-/// Interval at which conditions are checked.
-const POLL: Duration = Duration::from_millis(20);
+/// Minimum pause between two checks of a condition.
+const PAUSE_MIN: Duration = Duration::from_millis(20);
+
+/// Maximum pause between two checks of a condition.
+const PAUSE_MAX: Duration = Duration::from_millis(250);
 
 /// Waits until `condition` returns `Ok`. An `Err` describes what is still missing.
 ///
@@ -18,25 +21,46 @@ const POLL: Duration = Duration::from_millis(20);
 /// After [`DEADLINE`], with the last `Err`.
 #[track_caller]
 pub fn eventually<T, E: Display>(what: &str, condition: impl FnMut() -> Result<T, E>) -> T {
-    within(DEADLINE, POLL, what, condition)
+    poll(DEADLINE, pause, what, condition)
 }
 
-/// Like [`eventually`], with another time limit and interval.
+/// Like [`eventually`], with another time limit and a fixed interval.
 #[track_caller]
 pub(crate) fn within<T, E: Display>(
     deadline: Duration,
-    poll: Duration,
+    interval: Duration,
+    what: &str,
+    condition: impl FnMut() -> Result<T, E>,
+) -> T {
+    poll(deadline, |_, _| interval, what, condition)
+}
+
+/// The pause after a check. It grows with the duration of the check, which may have started a process, and with the time waited
+/// so far, so that polling takes little CPU time from the agents.
+fn pause(check: Duration, waited: Duration) -> Duration {
+    // Benchmarks, which are optimised, measure how long some waits take.
+    if !cfg!(debug_assertions) {
+        return PAUSE_MIN;
+    }
+    (check * 4).max(waited / 20).clamp(PAUSE_MIN, PAUSE_MAX)
+}
+
+#[track_caller]
+fn poll<T, E: Display>(
+    deadline: Duration,
+    pause: impl Fn(Duration, Duration) -> Duration,
     what: &str,
     mut condition: impl FnMut() -> Result<T, E>,
 ) -> T {
     let start = Instant::now();
     loop {
+        let check = Instant::now();
         match condition() {
             Ok(value) => return value,
             Err(missing) if start.elapsed() > deadline => {
                 panic!("{what}: not within {deadline:?}; last seen: {missing}")
             }
-            Err(_) => std::thread::sleep(poll),
+            Err(_) => std::thread::sleep(pause(check.elapsed(), start.elapsed())),
         }
     }
 }
@@ -49,10 +73,11 @@ pub(crate) fn within<T, E: Display>(
 pub fn holds<E: Display>(what: &str, time: Duration, mut condition: impl FnMut() -> Result<(), E>) {
     let start = Instant::now();
     while start.elapsed() < time {
+        let check = Instant::now();
         if let Err(broken) = condition() {
             panic!("{what}: broken after {:?}: {broken}", start.elapsed());
         }
-        std::thread::sleep(POLL);
+        std::thread::sleep(pause(check.elapsed(), start.elapsed()));
     }
 }
 

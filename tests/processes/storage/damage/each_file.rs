@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use tests::{Cluster, SERVERS, copy_data, eventually};
+use tests::{Agent, Cluster, SERVERS, copy_data, eventually};
 
 use super::{damaged_copies, files, write};
 
@@ -21,7 +21,7 @@ fn fill(cluster: &Cluster, servers: &[&str]) {
 
     write(cluster, servers, "early");
     eventually("a snapshot has the early key", || {
-        server.put("/v1/kv/filler", "1");
+        write_filler(server);
         let snapshots = files(&server.data.join("raft/snapshots"));
         let mut complete = snapshots
             .iter()
@@ -30,6 +30,13 @@ fn fill(cluster: &Cluster, servers: &[&str]) {
         has_key.then_some(()).ok_or("none has")
     });
     write(cluster, servers, "late");
+}
+
+/// Writes enough log entries to reach the snapshot threshold.
+fn write_filler(server: &Agent) {
+    for _ in 0..20 {
+        server.put("/v1/kv/filler", "1");
+    }
 }
 
 fn find_early_value(content: &[u8]) -> Option<usize> {
@@ -91,7 +98,7 @@ fn only_server_keeps_all_writes_whichever_file_is_damaged() {
     cluster["A"].start(&flags);
     cluster["A"].wait_until_formed();
     eventually("the server has an earlier snapshot", || {
-        cluster["A"].put("/v1/kv/filler", "1");
+        write_filler(&cluster["A"]);
         let snapshots = files(&cluster["A"].data.join("raft/snapshots"));
         (snapshots.len() > 1).then_some(()).ok_or("not yet")
     });
