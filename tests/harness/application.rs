@@ -47,8 +47,6 @@ pub struct FailedRequest {
     pub request: String,
     /// The response, or the error of the connection.
     pub why: String,
-    /// Whether a connection failed that had already carried a response.
-    pub is_keep_alive_error: bool,
 }
 
 /// A writer on a kept-alive connection, a reader that connects for each request, and three watches.
@@ -191,7 +189,6 @@ impl Client {
                 self.shared.failures.lock().push(FailedRequest {
                     request: format!("GET {path}"),
                     why: "the watch spins".to_owned(),
-                    is_keep_alive_error: false,
                 });
                 return;
             }
@@ -206,27 +203,25 @@ impl Client {
     }
 
     fn request(&mut self, method: &str, path: &str, body: &str) -> Result<Reply, FailedRequest> {
-        let failed = |why: String, is_keep_alive_error| FailedRequest {
+        let failed = |why: String| FailedRequest {
             request: format!("{method} {path}"),
             why,
-            is_keep_alive_error,
         };
         let kept = self.idle.take().filter(|(_, socket)| is_open(socket));
-        let is_reused = kept.is_some();
         let (mut connection, socket) = kept
             .map_or_else(|| self.connect(), Ok)
-            .map_err(|error| failed(error.to_string(), false))?;
+            .map_err(|error| failed(error.to_string()))?;
 
         let separator = if path.contains('?') { '&' } else { '?' };
         let target = format!("{path}{separator}token={}", self.shared.balancer.token);
         let reply = connection
             .request(method, &target, body.as_bytes())
-            .map_err(|error| failed(error.to_string(), is_reused))?;
+            .map_err(|error| failed(error.to_string()))?;
         if reply.header("connection") != Some("close") {
             self.idle = Some((connection, socket));
         }
         if reply.status != 200 {
-            return Err(failed(format!("{}: {}", reply.status, reply.text()), false));
+            return Err(failed(format!("{}: {}", reply.status, reply.text())));
         }
         Ok(reply)
     }
