@@ -74,6 +74,19 @@ impl Cluster {
         }
     }
 
+    /// A cluster whose only server is A. Its node is healthy in the catalog, so that it can have sessions.
+    #[track_caller]
+    pub fn single_server() -> Self {
+        let mut cluster = Self::new();
+        cluster["A"].start(&["-server", "-bootstrap"]);
+        cluster["A"].wait_until_formed();
+        eventually("A is in the catalog", || {
+            let checks = cluster["A"].get("/v1/health/node/A").text();
+            checks.contains("passing").then_some(()).ok_or(checks)
+        });
+        cluster
+    }
+
     /// A cluster after steps 1 to 4 of the manual: three voters, and A still runs with `-bootstrap`.
     #[track_caller]
     pub fn bootstrapped() -> Self {

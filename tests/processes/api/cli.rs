@@ -123,7 +123,7 @@ fn snapshot_format_depends_on_the_client_and_every_format_is_restorable() {
 
 #[test]
 fn a_watch_ends_when_its_handler_fails() {
-    let cluster = Cluster::bootstrapped();
+    let cluster = Cluster::single_server();
     let address = format!("-http-addr={}", cluster["A"].http().address);
     let mut command = Command::new(binary("agent"));
     command.args(["watch", &address, "-type=key", "-key=k", "exit 3"]);
@@ -134,7 +134,7 @@ fn a_watch_ends_when_its_handler_fails() {
 
 #[test]
 fn keys_are_exported_and_imported() {
-    let cluster = Cluster::bootstrapped();
+    let cluster = Cluster::single_server();
     let a = &cluster["A"];
     a.put("/v1/kv/app/one?flags=5", "1");
     a.put("/v1/kv/app/two", "2");
@@ -166,7 +166,7 @@ fn keys_are_exported_and_imported() {
 
 #[test]
 fn a_watch_prints_the_value_and_a_lock_is_exclusive() {
-    let cluster = Cluster::bootstrapped();
+    let cluster = Cluster::single_server();
     let a = &cluster["A"];
     a.put("/v1/kv/k", "v");
     let shown = a.cli(&["watch", "-type=key", "-key=k"]).success();
@@ -195,7 +195,7 @@ fn a_watch_prints_the_value_and_a_lock_is_exclusive() {
 
 #[test]
 fn lock_is_released_only_after_all_child_processes_have_exited() {
-    let cluster = Cluster::bootstrapped();
+    let cluster = Cluster::single_server();
     let a = &cluster["A"];
     let done = cluster.folder().join("done");
     // On SIGTERM the shell exits at once, but its child takes a while.
@@ -326,7 +326,7 @@ fn exec_runs_commands_only_on_agents_that_enable_it() {
 
 #[test]
 fn a_semaphore_admits_no_more_than_its_limit() {
-    let cluster = Cluster::bootstrapped();
+    let cluster = Cluster::single_server();
     let a = &cluster["A"];
     let agent = binary("agent");
     let address = a.http().address;

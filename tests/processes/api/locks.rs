@@ -2,17 +2,13 @@
 
 use std::process::Command;
 
-use tests::{Cluster, Process, Signal, binary, eventually};
+use tests::{Cluster, Process, Signal, binary};
 
 #[test]
 fn lock_command_succeeds_with_a_1ns_timeout_and_refuses_a_key_used_by_a_semaphore() {
-    let mut cluster = Cluster::new();
-    cluster["A"].start(&["-server", "-bootstrap"]);
+    let cluster = Cluster::single_server();
     let a = &cluster["A"];
-    eventually("the node can have sessions", || {
-        let output = a.cli(&["lock", "job", "true"]);
-        (output.code == Some(0)).then_some(()).ok_or(output.stderr)
-    });
+    a.cli(&["lock", "job", "true"]).success();
     for limit in ["-n=1", "-n=2"] {
         a.cli(&["lock", limit, "-timeout=1ns", "job", "true"])
             .success();
@@ -30,7 +26,7 @@ fn lock_command_succeeds_with_a_1ns_timeout_and_refuses_a_key_used_by_a_semaphor
 
 #[test]
 fn lock_command_forwards_termination_signals_to_its_child_and_releases_the_lock() {
-    let cluster = Cluster::bootstrapped();
+    let cluster = Cluster::single_server();
     let a = &cluster["A"];
     // A bare `exit` would return the status of `sleep`, which gets the signal too.
     let script = "trap 'echo got-HUP; exit 0' HUP; trap 'echo got-QUIT; exit 0' QUIT; trap 'echo got-TERM; exit 0' TERM; \

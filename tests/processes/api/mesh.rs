@@ -329,7 +329,7 @@ fn an_agent_merges_central_configuration_into_its_proxies() {
 /// If the response has no index, consul-template polls in a tight loop and never renders.
 #[test]
 fn the_empty_list_of_peerings_has_an_index_and_blocks() {
-    let cluster = Cluster::bootstrapped();
+    let cluster = Cluster::single_server();
     let index = cluster["A"].get("/v1/peerings").index();
     let began = Instant::now();
     let listed = cluster["A"].json(&format!("/v1/peerings?index={index}&wait=300ms"));
