@@ -189,16 +189,22 @@ fn without_a_quorum_only_stale_reads_are_answered() {
     for name in ["B", "C"] {
         cluster[name].kill();
     }
-    for name in ["A", "D"] {
-        let reply = cluster[name]
-            .http()
-            .put("/v1/kv/lost", "x")
-            .expect("an answer");
-        assert_eq!(reply.status, 500, "{}", reply.text());
-    }
+    // Each request waits for a leader until `rpc_hold_timeout`, so send them at once.
+    thread::scope(|scope| {
+        for (name, method, path, body) in [
+            ("A", "PUT", "/v1/kv/lost", "x"),
+            ("D", "PUT", "/v1/kv/lost", "x"),
+            ("A", "GET", "/v1/kv/known?consistent", ""),
+        ] {
+            let http = cluster[name].http();
+            scope.spawn(move || {
+                let reply = http.request(method, path, body.as_bytes());
+                let reply = reply.expect("an answer");
+                assert_eq!(reply.status, 500, "{name} {path}: {}", reply.text());
+            });
+        }
+    });
     assert_eq!(cluster["A"].value("known", "stale").as_deref(), Some("yes"));
-    let consistent = cluster["A"].get("/v1/kv/known?consistent");
-    assert_eq!(consistent.status, 500, "{}", consistent.text());
 
     // With one of the two servers back, there is a quorum again.
     cluster["C"].start(&["-server"]);

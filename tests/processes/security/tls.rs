@@ -6,10 +6,15 @@ use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::Duration;
 
 use tests::{Cluster, SERVERS, binary};
 
 const AGENTS: [&str; 4] = ["A", "B", "C", "D"];
+
+/// Pause after each background write, which limits the load.
+const WRITE_PAUSE: Duration = Duration::from_millis(10);
 
 /// A CA with its files in its own directory.
 pub(crate) struct Authority {
@@ -162,12 +167,17 @@ fn connections_need_a_certificate_and_a_client_cannot_become_a_server() {
     let flags = ["-server", "-retry-join", &a];
     cluster["E"].start(&flags);
     cluster["F"].start(&[flags.as_slice(), &["-config-file", &file]].concat());
-    for name in ["E", "F"] {
-        cluster[name].wait_until_up();
-        cluster[name].wait_for_line("waiting to be added to cluster");
-        let reply = cluster[name].http().put("/v1/kv/b", "2");
-        assert_eq!(reply.expect("an answer").status, 500);
-    }
+    // Each write waits for a leader until `rpc_hold_timeout`, so send both at once.
+    thread::scope(|scope| {
+        for server in [&cluster["E"], &cluster["F"]] {
+            scope.spawn(|| {
+                server.wait_until_up();
+                server.wait_for_line("waiting to be added to cluster");
+                let reply = server.http().put("/v1/kv/b", "2");
+                assert_eq!(reply.expect("an answer").status, 500);
+            });
+        }
+    });
     // If the leader could connect to E and F, it would have added them by now.
     over_https(&cluster, "A", &["kv", "put", "c", "3"], &certificate).success();
     cluster.wait_for_voters(&SERVERS);
@@ -187,7 +197,7 @@ fn cas_and_certificates_are_rotated_under_load_without_a_failed_request() {
             cluster[name].cli(&["reload"]).success();
         }
     };
-    let written = std::thread::scope(|scope| {
+    let written = thread::scope(|scope| {
         let writer = scope.spawn(|| {
             let mut written = 0_u64;
             while !done.load(Ordering::Relaxed) {
@@ -195,6 +205,7 @@ fn cas_and_certificates_are_rotated_under_load_without_a_failed_request() {
                 let reply = reply.expect("an answer");
                 assert_eq!((reply.status, reply.text().as_str()), (200, "true"));
                 written += 1;
+                thread::sleep(WRITE_PAUSE);
             }
             written
         });

@@ -212,7 +212,8 @@ fn client_persists_the_servers_acl_policy_until_the_servers_disable_acls() {
     });
 
     cluster["A"].kill();
-    restart(cluster, "D", "");
+    let short_hold = r#"-hcl=performance { rpc_hold_timeout = "200ms" }"#;
+    restart_with_flags(cluster, "D", "", &[short_hold]);
     assert_eq!(status(cluster, "", line), 500);
     assert_eq!(status(cluster, ROOT, "GET agent/services"), 500);
 
