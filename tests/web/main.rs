@@ -87,7 +87,7 @@ fn browse(cluster: &Cluster, servers: &[&str], files: &[PathBuf]) {
     };
     let with_variants = std::env::args().any(|argument| argument == "--include-ignored");
     run(Command::new("node")
-        .args(["--test", "--test-reporter=spec"])
+        .args(["--test-reporter=spec", "tests/run.js"])
         .args(files)
         .env(
             "SERVERS",

@@ -6,11 +6,13 @@
  */
 
 import assert from "node:assert/strict";
-import { accessSync, constants } from "node:fs";
+import { accessSync, constants, readFileSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import { after, before, test as nodeTest } from "node:test";
-import axe from "axe-core";
 import { chromium } from "playwright-core";
+
+/** The minified build, which a page loads faster. */
+const AXE_SOURCE = readFileSync(new URL(import.meta.resolve("axe-core/axe.min.js")), "utf8");
 
 /** Only these rules can be broken by the page; the others are about sites with several pages. */
 const AXE = {
@@ -180,8 +182,13 @@ async function configure(page, config) {
  * @param {import("playwright-core").Page} page
  */
 export async function assertAccessible(page) {
-  await page.evaluate(axe.source);
-  const { violations } = await page.evaluate((options) => Reflect.get(window, "axe").run(document, options), AXE);
+  if (!(await page.evaluate(() => "axe" in window))) {
+    await page.evaluate(AXE_SOURCE);
+  }
+  const violations = await page.evaluate(
+    async (options) => (await Reflect.get(window, "axe").run(document, options)).violations,
+    AXE,
+  );
   const found = violations.map((/** @type {import("axe-core").Result} */ { id, help, nodes }) => ({
     id,
     help,
