@@ -16,9 +16,10 @@ use std::collections::BTreeMap;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::{env, fs};
+use std::{env, fs, thread};
 
 use page::{Block, Kind, Page};
+use parking_lot::Mutex;
 use terminal::Terminal;
 use tests::{binary, envoy_binary};
 
@@ -26,6 +27,9 @@ const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
 /// Environment variable with the path of the page, in the process that runs its commands.
 const PAGE: &str = "DOCS_PAGE";
+
+/// Number of pages that run at once. A page waits for its agents most of the time.
+const CONCURRENT_PAGES: usize = 3;
 
 /// Creates a directory for `PATH` that contains the programs under all their names.
 fn programs(folder: &Path) -> PathBuf {
@@ -114,32 +118,48 @@ fn commands_of_every_page_work() {
 
     // Download Envoy now, because that is impossible from a page's network namespace.
     envoy_binary();
-    let mut failures = Vec::new();
-    for page in pages.iter().filter(|page| page.has_commands()) {
-        let mut command = Command::new("unshare");
-        if !rustix::process::geteuid().is_root() {
-            command.args(["--user", "--map-root-user"]);
+    let waiting = Mutex::new(pages.iter().filter(|page| page.has_commands()));
+    let next = || waiting.lock().next();
+    let failures = Mutex::new(Vec::new());
+    thread::scope(|scope| {
+        for _ in 0..CONCURRENT_PAGES {
+            scope.spawn(|| {
+                while let Some(page) = next() {
+                    if let Err(errors) = run_in_namespaces(page) {
+                        failures.lock().push(format!("{}:\n{errors}", page.name));
+                    }
+                }
+            });
         }
-        // A separate PID namespace ensures that no process started by a block outlives the page.
-        command.args([
-            "--net",
-            "--pid",
-            "--fork",
-            "--kill-child",
-            "--mount-proc",
-            "--",
-        ]);
-        command.arg(env::current_exe().expect("this program has a path"));
-        command.args(["--exact", &test_name(), "--nocapture", "--ignored"]);
-        let output = command.env(PAGE, &page.name).output();
-        let output = output.expect("unshare (Debian: util-linux) runs");
-        let printed = String::from_utf8_lossy(&output.stdout);
-        if !output.status.success() || !printed.contains("1 passed") {
-            let errors = String::from_utf8_lossy(&output.stderr);
-            failures.push(format!("{}:\n{errors}", page.name));
-        }
-    }
+    });
+    let failures = failures.into_inner();
     assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+/// Runs a page in a new process with its own namespaces. The error is the stderr of that process.
+fn run_in_namespaces(page: &Page) -> anyhow::Result<()> {
+    let mut command = Command::new("unshare");
+    if !rustix::process::geteuid().is_root() {
+        command.args(["--user", "--map-root-user"]);
+    }
+    // A separate PID namespace ensures that no process started by a block outlives the page.
+    command.args([
+        "--net",
+        "--pid",
+        "--fork",
+        "--kill-child",
+        "--mount-proc",
+        "--",
+    ]);
+    command.arg(env::current_exe().expect("this program has a path"));
+    command.args(["--exact", &test_name(), "--nocapture", "--ignored"]);
+    let output = command.env(PAGE, &page.name).output();
+    let output = output.expect("unshare (Debian: util-linux) runs");
+
+    let printed = String::from_utf8_lossy(&output.stdout);
+    let has_passed = output.status.success() && printed.contains("1 passed");
+    anyhow::ensure!(has_passed, "{}", String::from_utf8_lossy(&output.stderr));
+    Ok(())
 }
 
 #[test]
