@@ -15,7 +15,8 @@ pub(crate) fn python(folder: &Path, client: &str) -> PathBuf {
         .arg(&environment));
     let requirements = source(client).join("requirements.txt");
     let mut install = Command::new(environment.join("bin/pip"));
-    install.args(["install", "--quiet", "--disable-pip-version-check", "-r"]);
+    install.args(["install", "--quiet", "--disable-pip-version-check"]);
+    install.args(["--no-compile", "-r"]);
     run(install.arg(requirements));
     environment.join("bin/python")
 }
