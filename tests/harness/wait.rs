@@ -73,11 +73,10 @@ fn poll<T, E: Display>(
 pub fn holds<E: Display>(what: &str, time: Duration, mut condition: impl FnMut() -> Result<(), E>) {
     let start = Instant::now();
     while start.elapsed() < time {
-        let check = Instant::now();
         if let Err(broken) = condition() {
             panic!("{what}: broken after {:?}: {broken}", start.elapsed());
         }
-        std::thread::sleep(pause(check.elapsed(), start.elapsed()));
+        std::thread::sleep(PAUSE_MIN);
     }
 }
 

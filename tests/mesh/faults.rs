@@ -26,7 +26,7 @@ fn under_traffic(client: &Client, action: impl FnOnce()) {
                 assert_eq!(client.outcome("/"), "api", "on a new connection");
                 rounds.fetch_add(1, Ordering::SeqCst);
                 // Pause to limit the load.
-                std::thread::sleep(Duration::from_millis(10));
+                std::thread::sleep(Duration::from_millis(2));
             }
         });
         let _stop = Stop(&is_over);

@@ -2,16 +2,11 @@
 
 use std::fs;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
-use std::time::Duration;
 
 use serde_json::Value;
 use tests::{Cluster, SERVERS, run};
 
 const AGENTS: [&str; 4] = ["A", "B", "C", "D"];
-
-/// Pause after each background write, which limits the load.
-const WRITE_PAUSE: Duration = Duration::from_millis(10);
 
 fn key() -> String {
     run("agent", &["keygen"]).success().trim().to_owned()
@@ -77,7 +72,7 @@ fn keys_are_rotated_under_load_without_losing_a_member() {
     let done = AtomicBool::new(false);
     let marks = AGENTS.map(|name| cluster[name].mark());
     let http = cluster["D"].http();
-    let written = thread::scope(|scope| {
+    let written = std::thread::scope(|scope| {
         let writer = scope.spawn(|| {
             let mut written = 0_u64;
             while !done.load(Ordering::Relaxed) {
@@ -86,7 +81,6 @@ fn keys_are_rotated_under_load_without_losing_a_member() {
                     .expect("an answer");
                 assert_eq!((reply.status, reply.text().as_str()), (200, "true"));
                 written += 1;
-                thread::sleep(WRITE_PAUSE);
             }
             written
         });

@@ -7,14 +7,10 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
-use std::time::Duration;
 
 use tests::{Cluster, SERVERS, binary};
 
 const AGENTS: [&str; 4] = ["A", "B", "C", "D"];
-
-/// Pause after each background write, which limits the load.
-const WRITE_PAUSE: Duration = Duration::from_millis(10);
 
 /// A CA with its files in its own directory.
 pub(crate) struct Authority {
@@ -205,7 +201,6 @@ fn cas_and_certificates_are_rotated_under_load_without_a_failed_request() {
                 let reply = reply.expect("an answer");
                 assert_eq!((reply.status, reply.text().as_str()), (200, "true"));
                 written += 1;
-                thread::sleep(WRITE_PAUSE);
             }
             written
         });
