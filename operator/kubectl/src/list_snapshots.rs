@@ -144,6 +144,9 @@ async fn job_for(context: &KubeContext, args: &ListArgs) -> anyhow::Result<Box<M
     let default_image = match &args.image {
         Some(image) => {
             cluster.spec.image = None;
+            if let Some(status) = &mut cluster.status {
+                status.image = None;
+            }
             Some(image.clone())
         }
         None => default_image(context, &cluster).await,
@@ -253,11 +256,24 @@ mod tests {
 
     /// The Job for these flags, in an empty namespace of a Kubernetes cluster with this API group and these pods.
     async fn job_of(flags: &str, group: &str, pods: Value) -> anyhow::Result<Value> {
+        job_beside(json!([]), flags, group, pods).await
+    }
+
+    /// Like [`job_of`], in a namespace with these `ConsulCluster`s.
+    async fn job_beside(
+        clusters: Value,
+        flags: &str,
+        group: &str,
+        pods: Value,
+    ) -> anyhow::Result<Value> {
         let groups = json!({"groups": [{"name": group, "versions": []}]});
         let service = tower::service_fn(move |request: Request<Body>| {
             let answer = match request.uri().path() {
                 "/apis" => groups.clone(),
                 "/api/v1/pods" => json!({"metadata": {}, "items": pods}),
+                path if path.ends_with("/consulclusters") => {
+                    json!({"metadata": {}, "items": clusters})
+                }
                 _ => json!({"metadata": {}, "items": []}),
             };
             async move {
@@ -319,6 +335,29 @@ mod tests {
         ]);
         let error = job_of("--s3 keep", "apps", pods).await.unwrap_err();
         assert!(error.to_string().contains("--image"), "{error}");
+    }
+
+    #[tokio::test]
+    async fn the_flag_overrides_the_image_of_a_running_cluster() {
+        let clusters = json!([{
+            "apiVersion": "consulcluster.dev/v1alpha1",
+            "kind": "ConsulCluster",
+            "metadata": {"name": "c", "namespace": "new"},
+            "spec": {"image": "agent:wanted"},
+            "status": {"image": "agent:running"},
+        }]);
+        for (flags, image) in [
+            ("--s3 keep", "agent:running"),
+            ("--s3 keep --image agent:1", "agent:1"),
+        ] {
+            let job = job_beside(clusters.clone(), flags, "apps", json!([]))
+                .await
+                .unwrap();
+            assert_eq!(
+                job["spec"]["template"]["spec"]["containers"][0]["image"],
+                image
+            );
+        }
     }
 
     #[tokio::test]
