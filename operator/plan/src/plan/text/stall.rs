@@ -318,8 +318,9 @@ impl Display for Cause<'_> {
             } => write!(
                 f,
                 "{subject} is from a release before {OLDEST}, so this operator changes nothing: install operator {OLDEST}, \
-                 wake the cluster if it is hibernated, follow the Event FormerDefaults if there is one, replace all pods by \
-                 changing spec.image to an image of {OLDEST} or with kubectl consulcluster restart, and then upgrade the operator again"
+                 wake the cluster if it is hibernated, set spec.dns if anything queries port 8600, annotate the ConsulCluster with \
+                 consulcluster.dev/defaults=0.4.0, replace all pods by changing spec.image to an image of {OLDEST} or with kubectl \
+                 consulcluster restart (create an ephemeral cluster again instead), and then upgrade the operator again"
             ),
             Stall::ImageRefused {
                 image,
