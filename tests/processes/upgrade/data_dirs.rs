@@ -119,7 +119,10 @@ fn releases() -> Vec<PathBuf> {
         .map(|entry| entry.expect("a readable folder").path())
         .collect();
     releases.sort();
-    assert!(!releases.is_empty());
+    assert!(
+        releases.contains(&data_dirs().join(tests::LAST_RELEASE)),
+        "the last release's data is missing"
+    );
     releases
 }
 
