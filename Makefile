@@ -29,13 +29,10 @@ RELEASE := $(CARGO) build --release --locked
 PROFILED = RUSTFLAGS="$$RUSTFLAGS $$(cat target/profile/rustflags 2>/dev/null)" $(RELEASE)
 RELEASE_PROGRAMS := -p agent -p operator --bin agent --bin operator
 
-# $(call for,GOALS,TEXT): the text if make was called for one of these goals.
-for = $(if $(filter $(1),$(MAKECMDGOALS)),$(2))
-
 # All targets share one unoptimised build. From the first `lint` on, clippy compiles our crates for it, so that they need no
 # second pass. Until then it would only delay the first cluster.
-LINTED := $(if $(call for,lint verify test-all,1)$(wildcard target/linted),RUSTC_WORKSPACE_WRAPPER=clippy-driver)
-BUILD := $(LINTED) $(CARGO) build
+LINTED = $(if $(wildcard target/linted),RUSTC_WORKSPACE_WRAPPER=clippy-driver)
+BUILD = $(LINTED) $(CARGO) build
 # Incremental compilation and line tables would delay the first cluster and the first test.
 export CARGO_PROFILE_DEV_INCREMENTAL ?= false
 export CARGO_PROFILE_DEV_DEBUG ?= false
@@ -85,6 +82,7 @@ endif
 	deploy/kind
 
 # The parts of the checks that each goal selects, in the order in which they run. Without a part, `checks` runs all.
+for = $(if $(filter $(1),$(MAKECMDGOALS)),$(2))
 NIGHTLY ?= $(call for,test-all,1)
 PARTS ?= $(if $(call for,test-all,all),,$(call for,lint verify,lint) $(call for,docs verify,docs) $(call for,test test-local test-e2e,test) \
     $(call for,test-local test-e2e,simulations processes clients) $(call for,test-kube test-e2e,kube))
@@ -100,7 +98,8 @@ test: checks
 ## The unit tests of one crate, such as CRATE=agent-state, compiled incrementally; TESTS=lock: only tests with this in their name
 test-crate:
 	$(if $(CRATE),,$(error Name the crate, as in `make test-crate CRATE=agent-state`))
-	$(LINTED) $(CARGO) test --locked --config profile.dev.package.$(CRATE).incremental=true -p $(CRATE) -p tests-processes --lib -- $(TESTS)
+	$(LINTED) $(CARGO) test --locked $(addprefix --config profile.dev.package.$(CRATE).,incremental=true opt-level=0 codegen-units=256) \
+	    -p $(CRATE) -p tests-processes --lib -- $(TESTS)
 
 ## All tests of CI; installs what they need: Kubernetes, a browser, Envoy, third-party clients, the last release
 test-e2e: checks
