@@ -87,12 +87,13 @@ NIGHTLY ?= $(call for,test-all,1)
 PARTS ?= $(if $(call for,test-all,all),,$(call for,lint verify,lint) $(call for,docs verify,docs) $(call for,test test-local test-e2e,test) \
     $(call for,test-local test-e2e,simulations processes clients) $(call for,test-kube test-e2e,kube))
 
-# One run has the parts of all goals, so that they share a build and a table of times.
+# One run has the parts of all goals, so that they share a build and a table of times. The goals' own empty commands keep make from
+# saying that nothing was done.
 checks:
 	@$(LINTED) CARGO="$(CARGO)" NIGHTLY="$(NIGHTLY)" tests/scripts/checks $(PARTS)
 
 ## `cargo test`: unit tests, a few simulations, and the main paths on real processes; needs only Rust and a C compiler
-test: checks
+test: checks ; @:
 
 # tests-processes has no library, so it is not compiled. It selects the features of the whole workspace.
 ## The unit tests of one crate, such as CRATE=agent-state, compiled incrementally; TESTS=lock: only tests with this in their name
@@ -102,19 +103,19 @@ test-crate:
 	    -p $(CRATE) -p tests-processes --lib -- $(TESTS)
 
 ## All tests of CI; installs what they need: Kubernetes, a browser, Envoy, third-party clients, the last release
-test-e2e: checks
+test-e2e: checks ; @:
 
 ## `lint`, `docs` and `test-e2e`, with the variants: slow tests, more seeds, third-party programs, three nodes of the newest Kubernetes
 ## PARTS="processes kube-1": only these parts; it prints which parts have passed on this commit
-test-all: checks
+test-all: checks ; @:
 
 ## `test-e2e` without Kubernetes
-test-local: checks
+test-local: checks ; @:
 
 ## The tests on Kubernetes: on kind or, without Docker, on tests/kube/bare
 ## KUBE_TESTS=admission: only tests with this in their name; KUBE_NODES=3: more nodes; KUBERNETES=1.37.4: this version
 ## NIGHTLY=1: with the variants
-test-kube: checks
+test-kube: checks ; @:
 
 ## The tests of the web interface, in a browser
 test-web:
@@ -186,10 +187,10 @@ old-bugs:
 	CARGO=$(CARGO) tests/simulation/bugs/run
 
 ## Checks format, lints, scripts and generated files
-lint: checks
+lint: checks ; @:
 
 ## Builds the API documentation, and fails on warnings
-docs: checks
+docs: checks ; @:
 
 ## `lint` and `docs`, and checks dependencies and workflows; changes no file
 verify: checks licences workflows try-advisories
