@@ -129,7 +129,13 @@ fn the_chart_installs_upgrades_and_uninstalls() {
     );
 
     follow("Switch to Helm");
-    env.helm("install", &all_namespaces(""));
+    let mut arguments = all_namespaces("");
+    let version = run_command(Command::new("helm").args(["version", "--short"]));
+    if !version.expect("a version").starts_with("v3.") {
+        // The manual names these flags for Helm 4.
+        arguments.extend(["--server-side=true", "--force-conflicts"].map(str::to_owned));
+    }
+    env.helm("install", &arguments);
     assert_eq!(env.server_uids("c"), uids, "Helm restarts no server");
     // Uninstall, because the roles are cluster-scoped and the chart of another test would refuse to replace them.
     uninstall();
