@@ -33,8 +33,10 @@ struct Observed {
     flagged_uids: BTreeSet<String>,
     second_voter: bool,
     clusters: BTreeSet<String>,
-    /// When each server last reported a cluster id, unless its pod has changed since.
+    /// When each server was last asked for the cluster id that it then reported.
     identified: BTreeMap<String, Instant>,
+    /// When the pod of each server last changed.
+    changed: BTreeMap<String, Instant>,
     broken: Vec<String>,
 }
 
@@ -129,7 +131,7 @@ impl Observed {
         if !name.starts_with(prefix) {
             return;
         }
-        self.identified.remove(name);
+        self.changed.insert(name.to_owned(), event.at);
 
         let uid = pod["metadata"]["uid"]
             .as_str()
@@ -162,8 +164,9 @@ impl Observed {
     /// The servers to ask now: all until a second voter is seen, and then those whose cluster id may have changed.
     fn due_servers(&self) -> Vec<String> {
         let is_known = |name: &String| {
-            let reported = self.identified.get(name);
-            self.second_voter && reported.is_some_and(|at| at.elapsed() < RECHECK_INTERVAL)
+            let is_current =
+                |asked: &Instant| *asked > self.changed[name] && asked.elapsed() < RECHECK_INTERVAL;
+            self.second_voter && self.identified.get(name).is_some_and(is_current)
         };
         let names = self.pods.values().map(|(name, _)| name);
         names.filter(|name| !is_known(name)).cloned().collect()
@@ -194,6 +197,7 @@ fn poll_servers(kube: &Kube, namespace: &str, observed: &Mutex<Observed>) {
     let names = observed.lock().due_servers();
 
     for name in names {
+        let asked = Instant::now();
         let Ok(own) = kube.poll_agent(namespace, &name, "/v1/agent/self") else {
             continue;
         };
@@ -209,7 +213,7 @@ fn poll_servers(kube: &Kube, namespace: &str, observed: &Mutex<Observed>) {
             continue;
         }
 
-        observed.identified.insert(name.clone(), Instant::now());
+        observed.identified.insert(name.clone(), asked);
         if observed.clusters.insert(cluster.to_owned()) && observed.clusters.len() > 1 {
             let all = observed.clusters.clone();
             observed.broken.push(format!(
@@ -266,6 +270,19 @@ mod tests {
                 "{args:?}"
             );
         }
+    }
+
+    #[test]
+    fn a_server_whose_pod_changed_during_a_request_is_asked_again() {
+        let mut observed = Observed {
+            second_voter: true,
+            ..Observed::default()
+        };
+        let asked = Instant::now();
+        observed.pod("c-server-", &event("MODIFIED", "0", &[]));
+        observed.identified.insert("c-server-0".into(), asked);
+
+        assert_eq!(observed.due_servers(), ["c-server-0"]);
     }
 
     #[test]
