@@ -7,8 +7,6 @@ use crate::{BUILD_DATE, REVISION, daemon};
 use agent_cli::{Binary, CommandResult, Failure, Io};
 use agent_config::Options;
 
-pub use agent_cli::{commands, verbs};
-
 /// Runs a command line, which starts with the binary's name, and returns its exit code.
 pub fn main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     let binary = Binary {

@@ -37,7 +37,7 @@ fn subject(step: Step, commands: &[String]) -> Option<String> {
 
 #[test]
 fn every_endpoint_and_command_has_either_a_row_or_a_reason() {
-    let commands = agent::cli::commands();
+    let commands = agent_cli::commands();
     let measured: BTreeSet<String> = measured_operations()
         .filter_map(|operation| subject(operation.step, &commands))
         .collect();

@@ -185,7 +185,7 @@ pub(super) fn table(page: &mut String) {
 
 #[test]
 fn every_command_is_listed_in_the_compatibility_table() {
-    let verbs = agent::cli::verbs();
+    let verbs = agent_cli::verbs();
     let existing: BTreeSet<_> = verbs.iter().map(String::as_str).collect();
     let rows: BTreeSet<_> = ROWS
         .iter()
