@@ -6,7 +6,7 @@ use std::path::Path;
 use agent_entries::Kind as EntryKind;
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tests::{AddressBlock, Agent, DEADLINE, Random, eventually};
+use tests::{AddressBlock, Agent, DEADLINE, Random, eventually, watch_until};
 
 use crate::model::{self, Token};
 use crate::wire::{Request, Response};
@@ -181,7 +181,7 @@ impl World {
 
     /// Sends a request with the management token, and repeats it after a server error.
     pub(crate) fn manage(&self, agent: &str, method: &str, text: &str) -> Response {
-        eventually(text, || {
+        watch_until(text, || {
             let response = self.request(agent, method, text).send(MANAGEMENT);
             assert!(
                 !matches!(response.status, 400 | 403),

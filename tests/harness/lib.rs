@@ -52,4 +52,4 @@ pub use random_entries::{ENTRY_KINDS, random_entry};
 pub use registers::{Op, PendingOp, Registers, checker_self_test};
 pub use slow_disk::SlowDisk;
 pub use small_disk::SmallDisk;
-pub use wait::{DEADLINE, Random, eventually, holds, report_second_run, seed};
+pub use wait::{DEADLINE, Random, eventually, holds, report_second_run, seed, watch_until};

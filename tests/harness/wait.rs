@@ -24,6 +24,13 @@ pub fn eventually<T, E: Display>(what: &str, condition: impl FnMut() -> Result<T
     poll(DEADLINE, pause, what, condition)
 }
 
+/// Like [`eventually`], for a `condition` that also asserts what must hold meanwhile. It is checked as often as by [`holds`], so
+/// that a short fault is seen.
+#[track_caller]
+pub fn watch_until<T, E: Display>(what: &str, condition: impl FnMut() -> Result<T, E>) -> T {
+    within(DEADLINE, PAUSE_MIN, what, condition)
+}
+
 /// Like [`eventually`], with another time limit and a fixed interval.
 #[track_caller]
 pub(crate) fn within<T, E: Display>(

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Command;
 
 use serde_json::{Value, json};
-use tests::{Cluster, SERVERS, binary, eventually};
+use tests::{Cluster, SERVERS, binary, eventually, watch_until};
 
 use crate::{consul, equal, isolated, run};
 
@@ -98,7 +98,7 @@ impl Secure {
     /// Waits until the client responds. Consul 1.7.3 can crash at startup because of a race; it is then restarted.
     fn wait_for_client(&mut self, flags: &[&str]) {
         let client = &mut self.cluster[CLIENT];
-        eventually("the client responds", || {
+        watch_until("the client responds", || {
             if !client.is_running() {
                 let (_, log) = client.wait_for_exit();
                 assert!(log.count(".monitorACLMode(") > 0, "{:?}", log.lines());

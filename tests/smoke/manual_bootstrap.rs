@@ -4,7 +4,7 @@ use std::fs;
 
 use rustix::process::Signal;
 use serde_json::Value;
-use tests::{Cluster, Load, Process, SERVERS, eventually};
+use tests::{Cluster, Load, Process, SERVERS, eventually, watch_until};
 
 /// Waits for a log line, and returns it without its timestamp and with the addresses that the manual uses.
 fn log_message(cluster: &Cluster, process: &Process, part: &str) -> String {
@@ -174,7 +174,7 @@ fn first_server_is_replaced(cluster: &mut Cluster) {
         "Successfully joined cluster by contacting 1 nodes.\n"
     );
     cluster.wait_for_voters(&SERVERS);
-    eventually("A has what was written while it was away", || {
+    watch_until("A has what was written while it was away", || {
         // A stale read shows A's own state, not the leader's.
         match cluster["A"].value("meanwhile", "stale") {
             Some(value) => {
@@ -248,7 +248,7 @@ fn events_of<'a>(history: &'a [Value], node: &str) -> Vec<&'a str> {
 /// Every agent shows the cluster history that the leaders wrote during the bootstrap.
 fn history_records_each_step(cluster: &Cluster) {
     for agent in ["A", "B", "C", "D"] {
-        eventually(&format!("{agent} shows the whole history"), || {
+        watch_until(&format!("{agent} shows the whole history"), || {
             let shown = cluster[agent].json("/v1/internal/ui/cluster");
             let history = shown["History"].as_array().expect("a list");
             let first = ["formed", "left", "bootstrap-ended", "joined", "voter"];

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU16, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use tests::{Agent, Cluster, Process, Signal, eventually};
+use tests::{Agent, Cluster, Process, Signal, eventually, watch_until};
 
 /// Three servers, and the client agent D with these flags.
 fn cluster_with_client(flags: &[&str]) -> Cluster {
@@ -422,7 +422,7 @@ fn a_client_without_servers_lists_its_proxies_at_once() {
     cluster["D"].wait_until_up();
     let web = r#"{"Name": "web", "Port": 80, "Connect": {"SidecarService": {}}}"#;
     put_ok(&cluster["D"], "/v1/agent/service/register", web);
-    eventually("the list does not wait for servers", || {
+    watch_until("the list does not wait for servers", || {
         let started = Instant::now();
         let services = cluster["D"].json("/v1/agent/services");
         assert_eq!(services["web-sidecar-proxy"]["Kind"], "connect-proxy");

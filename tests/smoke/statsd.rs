@@ -5,7 +5,7 @@ use std::net::{TcpListener, UdpSocket};
 use std::os::unix::net::UnixDatagram;
 use std::time::Duration;
 
-use tests::{Cluster, eventually};
+use tests::{Cluster, eventually, watch_until};
 
 /// Read timeout for one datagram or line.
 const WAIT: Option<Duration> = Some(Duration::from_secs(60));
@@ -14,7 +14,7 @@ const WAIT: Option<Duration> = Some(Duration::from_secs(60));
 fn lines_until(parts: [&str; 2], receive: impl Fn(&mut [u8]) -> io::Result<usize>) -> String {
     let mut all = String::new();
     let mut buffer = [0; 2048];
-    eventually(&format!("a line with {parts:?}"), || {
+    watch_until(&format!("a line with {parts:?}"), || {
         let bytes = receive(&mut buffer).expect("a datagram");
         assert!(bytes <= 1400, "{bytes} bytes");
         all.push_str(&String::from_utf8_lossy(&buffer[..bytes]));

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use hickory_proto::rr::RecordType;
 use rustix::process::{Resource, getrlimit, setrlimit};
 use serde_json::{Value, json};
-use tests::{Agent, Cluster, DEADLINE, Reply, eventually, resolve};
+use tests::{Agent, Cluster, DEADLINE, Reply, eventually, resolve, watch_until};
 
 pub(super) const MANAGEMENT: &str = "6f1d2c3b-4a5e-4f60-8172-93a4b5c6d7e8";
 pub(super) const WITH_ACLS: &str = r#"acl {
@@ -213,7 +213,7 @@ fn cached_results_follow_changes_and_survive_a_server_outage() {
         String::from_utf8(Command::new("curl").args(flags).output().unwrap().stdout).unwrap()
     };
     let wait_for = |count: usize, is_connected: bool| {
-        eventually("the cache has it", || {
+        watch_until("the cache has it", || {
             let reply = client.get(WEB).unwrap();
             assert_eq!(reply.header("x-cache"), Some("HIT"));
             let seen = (instances(&reply), reply.header("age") == Some("0"));
@@ -294,7 +294,7 @@ fn stale_if_error_does_not_wait_for_servers_that_are_known_to_be_down() {
             Some(_) => Ok(()),
         }
     });
-    eventually("the stale result is served", || {
+    watch_until("the stale result is served", || {
         let mut stream = TcpStream::connect(client.address)?;
         // Shorter than `rpc_hold_timeout`. On a slow machine, the request is simply retried.
         stream.set_read_timeout(Some(Duration::from_secs(5)))?;

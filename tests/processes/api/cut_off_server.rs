@@ -7,7 +7,7 @@ use std::thread;
 use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::RecordType;
 use serde_json::json;
-use tests::{Agent, Cluster, DEADLINE, SERVERS, eventually, in_own_network, resolve};
+use tests::{Agent, Cluster, DEADLINE, SERVERS, eventually, in_own_network, resolve, watch_until};
 
 /// Number of queries of each kind. Each goes to a random server, so that every server gets at least one.
 const QUERIES: usize = 24;
@@ -144,7 +144,7 @@ fn without_a_quorum_results_show_their_age_and_max_stale_is_enforced() {
             .response_code
     };
     let wait_for_age = |cluster: &Cluster, is_current: bool| {
-        eventually("the cache shows its age", || {
+        watch_until("the cache shows its age", || {
             let reply = cluster["D"].get("/v1/health/service/s0?cached");
             assert_eq!(reply.json()[0]["Service"]["Port"], 1);
             let headers = ["age", "x-consul-knownleader"].map(|name| reply.header(name));

@@ -1,6 +1,6 @@
 //! Safety rules 3 and 10: two clusters with the same datacenter name come into contact.
 
-use tests::{Cluster, SERVERS, eventually};
+use tests::{Cluster, SERVERS, eventually, watch_until};
 
 /// Starts a single-server cluster, and sets its key `whose` to the server's name.
 fn start_alone(cluster: &mut Cluster, name: &str, flags: &[&str]) {
@@ -66,7 +66,7 @@ fn client_refuses_a_new_cluster_until_its_old_clusters_snapshot_is_restored_ther
     cluster["A"].kill();
     cluster["A"].data = cluster.path("other");
     start_alone(&mut cluster, "A", &[]);
-    eventually("the client reports the other cluster", || {
+    watch_until("the client reports the other cluster", || {
         let read = cluster["D"].get("/v1/kv/whose?raw");
         assert_eq!(read.status, 500, "{}", read.text());
         cluster["D"].info("alarms", "foreign_cluster.A")

@@ -1,6 +1,6 @@
 //! Safety rule 15: a server that has just joined does not answer from its empty state.
 
-use tests::{Cluster, SERVERS, eventually};
+use tests::{Cluster, SERVERS, watch_until};
 
 const TOKEN: &str = "11111111-1111-1111-1111-111111111111";
 
@@ -23,9 +23,9 @@ fn a_joining_server_never_says_that_a_key_or_a_token_does_not_exist() {
     for name in &SERVERS[1..] {
         let impatient = r#"-hcl=performance { rpc_hold_timeout = "1ms" }"#;
         cluster[*name].start(&["-server", &acl, impatient, "-retry-join", &first]);
-        eventually(&format!("{name} is ready"), || {
+        watch_until(&format!("{name} is ready"), || {
             let http = cluster[*name].http();
-            // Poll in a tight loop, because the pause of `eventually` is longer than the fault would last.
+            // Poll in a tight loop, because the pause between checks is longer than the fault would last.
             for _ in 0..50 {
                 let reply = http.get(&path).map_err(|error| error.to_string())?;
                 assert!(matches!(reply.status, 200 | 500), "{reply:?}");

@@ -6,7 +6,7 @@ use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
-use tests::{Agent, Cluster, SERVERS, eventually};
+use tests::{Agent, Cluster, SERVERS, eventually, watch_until};
 
 mod each_file;
 
@@ -336,7 +336,7 @@ fn the_survivor_of_a_lost_quorum_repairs_its_files_before_the_recovery() {
     damage_value(&cluster["C"], "key");
 
     cluster["C"].wait_for_line("repaired: ");
-    eventually("the recovery is prepared", || {
+    watch_until("the recovery is prepared", || {
         let output = cluster["C"].cli(&["operator", "raft", "recover"]);
         if output.code != Some(0) {
             return Err(output.stderr);

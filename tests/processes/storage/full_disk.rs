@@ -4,7 +4,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use tests::{Agent, Cluster, Load, SERVERS, SmallDisk, eventually};
+use tests::{Agent, Cluster, Load, SERVERS, SmallDisk, eventually, watch_until};
 
 /// Mounts a small file system on the data directory of `name`.
 fn small_disk(cluster: &Cluster, name: &str, mebibytes: u32) -> SmallDisk {
@@ -102,7 +102,7 @@ fn a_server_killed_with_a_full_disk_loses_no_write() {
     fill(&cluster, &disk, "B", "A");
     cluster["B"].kill();
     cluster["B"].start(&["-server"]);
-    eventually("B runs, or waits for room", || {
+    watch_until("B runs, or waits for room", || {
         let b = &cluster["B"];
         assert!(b.is_running(), "{}", b.stderr());
         let lines = b.count("Consul agent running") + b.count("waiting to start, no room");

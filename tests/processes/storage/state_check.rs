@@ -8,13 +8,13 @@ use std::sync::Arc;
 use agent_env::RealDisk;
 use agent_raft::snapshot::SnapshotStore;
 use agent_state::{Command, KvCommand, KvOp, KvWrite, Stamped, Store};
-use tests::{Agent, Cluster, Load, SERVERS, eventually};
+use tests::{Agent, Cluster, Load, SERVERS, eventually, watch_until};
 
 const VERIFY: [&str; 3] = ["operator", "raft", "verify"];
 
 /// Waits until all three servers have been compared. Fails if a mismatch is reported meanwhile.
 fn wait_until_all_agree(agent: &Agent) {
-    eventually("all servers are compared", || {
+    watch_until("all servers are compared", || {
         let output = agent.cli(&VERIFY);
         assert_ne!(output.code, Some(2), "{output:?}");
         let is_complete = output.stdout.contains("compared 3 of 3 servers");

@@ -7,7 +7,7 @@ use std::thread::{self, sleep};
 
 use tests::{
     Agent, Cluster, ENTRY_KINDS, Http, LAST_RELEASE, Random, SERVERS, binary, eventually,
-    random_entry, released_agent, seed,
+    random_entry, released_agent, seed, watch_until,
 };
 
 use super::mixed_versions::{REQUEST_PAUSE, assert_no_alarms, replace_servers};
@@ -78,7 +78,7 @@ fn under_changes(
 /// Compares the hashes that `verify` prints, because servers raise a mismatch alarm only within one release.
 #[track_caller]
 fn assert_same_hash(server: &Agent) {
-    eventually("each server returns a hash", || {
+    watch_until("each server returns a hash", || {
         let output = server.cli(&["operator", "raft", "verify"]);
         let rows = output.stdout.lines().skip(1).take(SERVERS.len());
         let hashes: Vec<&str> = rows

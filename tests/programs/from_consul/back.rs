@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use tests::{eventually, in_own_network};
+use tests::{eventually, in_own_network, watch_until};
 
 use super::guide::assert_refused;
 use super::hosts::{FIRST_CLIENT, Hosts, Product};
@@ -161,7 +161,7 @@ fn rollback_after_quorum_loss_requires_the_ignore_servers_flag() {
     let back =
         |flags: &str| hosts.run(&format!("ansible servers -a 'agent takeover back {flags}'"));
     let wait_for_refusal = |flags: &str, reason: &str| {
-        eventually(reason, || {
+        watch_until(reason, || {
             let output = back(&format!("-wait=5s {flags}"));
             assert_ne!(output.code, Some(0), "{output:?}");
             output

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use tests::{Cluster, Connection, Http, Reply, eventually};
+use tests::{Cluster, Connection, Http, Reply, eventually, watch_until};
 
 use super::MANAGEMENT_TOKEN;
 use super::login::issuer::Issuer;
@@ -573,7 +573,7 @@ fn secondary_without_token_replication_resolves_tokens_in_the_primary() {
     });
     let both = Datacenters::joined(dc1, dc2);
 
-    eventually("the primary datacenter refuses the bootstrap", || {
+    watch_until("the primary datacenter refuses the bootstrap", || {
         let reply = put(&both.secondary(), "/v1/acl/bootstrap", "", &json!({}));
         assert_ne!(reply.status, 200, "anybody can become a manager");
         if reply.text().contains("ACL bootstrap no longer allowed") {
@@ -771,7 +771,7 @@ fn promote_and_bootstrap(mut both: Datacenters) {
     both.dc2["A"].start(&["-server", "-datacenter=dc2", "-hcl=acl { enabled = true }"]);
     both.dc2["A"].wait_until_up();
     let bootstrap = || put(&secondary, "/v1/acl/bootstrap", "", &json!({}));
-    let index = eventually("the bootstrap is refused", || {
+    let index = watch_until("the bootstrap is refused", || {
         let reply = bootstrap();
         assert_ne!(reply.status, 200, "anybody can become a manager");
         let text = reply.text();
