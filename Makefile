@@ -84,13 +84,14 @@ endif
 # The parts of the checks that each goal selects, in the order in which they run. Without a part, `checks` runs all.
 for = $(if $(filter $(1),$(MAKECMDGOALS)),$(2))
 NIGHTLY ?= $(call for,test-all,1)
-PARTS ?= $(if $(call for,test-all,all),,$(call for,lint verify,lint) $(call for,docs verify,docs) $(call for,test test-local test-e2e,test) \
+SELECTED = $(if $(call for,test-all,all),$(PARTS),$(call for,lint verify,lint) $(call for,docs verify,docs) $(call for,test test-local test-e2e,test) \
     $(call for,test-local test-e2e,simulations processes clients) $(call for,test-kube test-e2e,kube))
 
 # One run has the parts of all goals, so that they share a build and a table of times. The goals' own empty commands keep make from
 # saying that nothing was done.
 checks:
-	@$(LINTED) CARGO="$(CARGO)" NIGHTLY="$(NIGHTLY)" tests/scripts/checks $(PARTS)
+	$(if $(call for,test-all,all),,$(if $(filter command,$(origin PARTS)),$(error PARTS selects parts of `make test-all` only)))
+	@exec env $(LINTED) CARGO="$(CARGO)" NIGHTLY="$(NIGHTLY)" tests/scripts/checks $(SELECTED)
 
 ## `cargo test`: unit tests, a few simulations, and the main paths on real processes; needs only Rust and a C compiler
 test: checks ; @:
