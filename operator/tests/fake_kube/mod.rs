@@ -137,6 +137,8 @@ pub(crate) struct World {
     pub(crate) copied: usize,
     /// Whether pods must not choose their user, as on OpenShift.
     pub(crate) is_openshift: bool,
+    /// Whether a StatefulSet's `currentRevision` also advances under `OnDelete`, as since Kubernetes 1.37.
+    pub(crate) advances_on_delete: bool,
     pub(crate) admission: Admission,
     /// A path that agents answer with this status.
     pub(crate) refused_path: Option<(&'static str, http::StatusCode)>,
@@ -238,6 +240,7 @@ impl FakeKube {
             copy_result: None,
             copied: 0,
             is_openshift: false,
+            advances_on_delete: false,
             admission: Admission::Accepts,
             plugin_runs: false,
             refused_path: None,

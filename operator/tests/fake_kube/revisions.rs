@@ -66,27 +66,29 @@ impl World {
             .as_str()
             .filter(|name| self.revisions.contains_key(*name))
             .unwrap_or(update);
-        if let Some(first) = partition(set) {
-            let pod = |ordinal| self.get("pods", &format!("{}-{ordinal}", name(set)));
-            let is_updated = |pod: &Value| pod["metadata"]["labels"][HASH] == update;
-            // Only a RollingUpdate advances `currentRevision`, and it does so as soon as all pods are seen ready once.
-            if (0..replicas).all(|ordinal| {
-                pod(ordinal).is_some_and(|pod| {
-                    is_updated(pod)
-                        && is_reported_ready(pod)
-                        && pod["metadata"]["deletionTimestamp"].is_null()
-                })
-            }) {
-                current = update;
-            }
-            if let Some(outdated) = (first..replicas)
+
+        let pod = |ordinal| self.get("pods", &format!("{}-{ordinal}", name(set)));
+        let is_updated = |pod: &Value| pod["metadata"]["labels"][HASH] == update;
+        let is_done = |pod: &Value| {
+            is_updated(pod)
+                && is_reported_ready(pod)
+                && pod["metadata"]["deletionTimestamp"].is_null()
+        };
+        // `currentRevision` advances as soon as all pods are seen ready once.
+        if (self.advances_on_delete || partition(set).is_some())
+            && (0..replicas).all(|ordinal| pod(ordinal).is_some_and(is_done))
+        {
+            current = update;
+        }
+        if let Some(first) = partition(set)
+            && let Some(outdated) = (first..replicas)
                 .filter_map(pod)
                 .rfind(|pod| !is_updated(pod))
                 .map(name)
-            {
-                self.terminate(&outdated, false);
-            }
+        {
+            self.terminate(&outdated, false);
         }
+
         let new = json!({
             "replicas": replicas,
             "observedGeneration": set["metadata"]["generation"],

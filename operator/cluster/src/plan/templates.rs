@@ -88,8 +88,8 @@ fn update(context: &Context<'_>, mode: Mode, set: &mut StatefulSet) -> Option<Ta
         return Some(Task::attempt(Purpose::Object, write(context, mode, set)));
     }
 
-    // A new gate needs `status.currentRevision` to name the current template. Under `OnDelete`, it stays at the first revision,
-    // which has `-bootstrap`. So set it, and wait until the controller has confirmed the value.
+    // A new gate needs `status.currentRevision` to name the current template. Under `OnDelete`, Kubernetes before 1.37 leaves it
+    // at the first revision, which has `-bootstrap`. So set it, and wait until the controller has confirmed the value.
     if !has_gate {
         let status = set
             .status

@@ -1,4 +1,4 @@
-//! The Kubernetes cluster that a seed runs on: its nodes, zones, volumes and webhooks.
+//! The Kubernetes cluster that a seed runs on: its version, nodes, zones, volumes and webhooks.
 
 use serde_json::json;
 
@@ -15,6 +15,8 @@ pub(crate) struct Site {
     pub(crate) volumes_move: bool,
     /// The delay of an injected readiness gate.
     gate_seconds: Option<i64>,
+    /// See [`World::advances_on_delete`].
+    advances_on_delete: bool,
 }
 
 impl Site {
@@ -24,11 +26,14 @@ impl Site {
             zones: random.pick(&[0, 1, 2, 3, 3]),
             volumes_move: random.below(2) == 0,
             gate_seconds: random.pick(&[None, None, None, None, Some(1), Some(8)]),
+            // From another generator, so that the seeds that have found bugs keep their later draws.
+            advances_on_delete: Random::second(random.0).below(2) == 0,
         }
     }
 
     pub(crate) fn build(&self, world: &mut World) {
         world.gate_seconds = self.gate_seconds;
+        world.advances_on_delete = self.advances_on_delete;
         if self.nodes == 0 {
             return;
         }
