@@ -1,6 +1,7 @@
-//! Agents that speak different versions of the server protocol in one cluster.
+//! Agents with different versions of the server protocol, or different features, in one cluster.
 
 use agent_raft::transport::{Purpose, VersionRange, open};
+use agent_state::Feature;
 
 use super::*;
 use crate::start::start_speaking;
@@ -80,6 +81,40 @@ async fn agents_without_a_common_protocol_version_report_each_other_as_incompati
     // Nothing was written: the request was not sent.
     assert_eq!(put(&client, "k").await, Err(Error::NoLeader));
     for node in [client, server] {
+        node.shutdown().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn server_that_cannot_read_the_data_becomes_a_peer_only_after_its_upgrade() {
+    let fixture = Fixture::new();
+    let leader = fixture.start(1, r#", "bootstrap": true"#).await;
+    let store = || leader.inner.server.as_ref().unwrap().shared.load();
+    until("the state has a history", async || {
+        store().uses(Feature::History)
+    })
+    .await;
+
+    let old = fixture.start(2, "").await;
+    let tag = Feature::History.tag();
+    let gossip = &old.membership().lan;
+    gossip
+        .update_tags(move |tags| *tags = tags.iter().filter(|(name, _)| *name != tag).collect())
+        .await;
+    leader.join(&fixture.address(2)).await.unwrap();
+
+    // A server that joins later shows that the leader has had the time to add the first.
+    let new = fixture.start(3, "").await;
+    leader.join(&fixture.address(3)).await.unwrap();
+    until("the later server votes", async || {
+        status(&leader).voters.contains(&status(&new).id)
+    })
+    .await;
+    assert_eq!(status(&leader).peers.len(), 2);
+
+    gossip.update_tags(move |tags| tags.insert(tag, "1")).await;
+    voters(&leader, 3).await;
+    for node in [old, new, leader] {
         node.shutdown().await;
     }
 }
