@@ -244,15 +244,14 @@ mod tests {
 
     use super::*;
 
-    /// The response of a server of 0.7.0, in a cluster of three of which the last was killed. Its lists are shortened.
-    const OF_0_7_0: &str = include_str!("response-0.7.0.json");
+    /// The response of a server in a cluster of three of which the last was killed. Its lists are shortened.
+    const RESPONSE: &str = include_str!("response.json");
 
     #[test]
-    fn response_of_0_7_0_is_read_without_loss() {
-        let diagnosis: Diagnosis = serde_json::from_str(OF_0_7_0).unwrap();
+    fn response_is_read_without_loss() {
+        let diagnosis: Diagnosis = serde_json::from_str(RESPONSE).unwrap();
 
-        let mut expected: Value = serde_json::from_str(OF_0_7_0).unwrap();
-        expected["Access"] = Value::Null;
+        let expected: Value = serde_json::from_str(RESPONSE).unwrap();
         assert_eq!(serde_json::to_value(&diagnosis).unwrap(), expected);
         assert_eq!(
             diagnosis.quorum_text(),
@@ -270,7 +269,7 @@ mod tests {
             (Role::Voter, false, "", 0),
             (Role::NonVoter, true, "12ms", 0),
         ] {
-            let mut diagnosis: Diagnosis = serde_json::from_str(OF_0_7_0).unwrap();
+            let mut diagnosis: Diagnosis = serde_json::from_str(RESPONSE).unwrap();
             let server = Server {
                 role,
                 healthy,
