@@ -73,7 +73,7 @@ run() {
     [[ -s $state/kubeconfig ]] || die "there is no cluster: create one with testbed up"
     export KUBECONFIG=$state/kubeconfig
     local test
-    if [[ " $* " == *" --test kube "* ]]; then
+    if [[ " $* " == *" --test"[\ =]"kube "* ]]; then
         [[ " $* " == *" -- "* ]] || set -- "$@" --
         for test in "${unsupported[@]}"; do
             echo "testbed: SKIPPED on kind, needs PROVIDER=bare: $test" >&2
